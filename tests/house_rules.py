@@ -336,14 +336,6 @@ def every_module_has_a_docstring(repository: Repository) -> Iterator[str]:
 
 
 @rule
-def no_pattern_repeats_a_group_possessively(repository: Repository) -> Iterator[str]:
-    """Before 3.11.5, Python keeps what the last, failed repetition has matched. Debian 12 has 3.11.2."""
-    for module in repository.modules:
-        if re.search(r"\)[*+?]\+", module.text):
-            yield f"{module.path} repeats a group possessively"
-
-
-@rule
 def names_use_krafts_words_and_not_the_raft_papers(repository: Repository) -> Iterator[str]:
     """Only the tests of the Raft paper use its words."""
     for module in repository.modules:

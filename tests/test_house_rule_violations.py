@@ -70,7 +70,6 @@ CLEAN: Final = {
 """This repository goes up to each limit, and uses each exception."""
 
 # These are in pieces, because the rules apply to this file too.
-POSSESSIVE: Final = "(ab)*" + "+"
 LOCAL_PATH: Final = "/home" + "/alice/"
 INDEX: Final = "https://" + "pypi.example"
 INDEX_OPTION: Final = "--index" + "-url"
@@ -173,11 +172,6 @@ VIOLATIONS: Final = [
         rules.every_module_has_a_docstring,
         {"controller/server.py": '""" """'},
         ["controller/server.py has no docstring"],
-    ),
-    Violation(
-        rules.no_pattern_repeats_a_group_possessively,
-        {"tests/rig.py": f"pattern = '{POSSESSIVE}'"},
-        ["tests/rig.py repeats a group possessively"],
     ),
     Violation(
         rules.names_use_krafts_words_and_not_the_raft_papers,

@@ -1,7 +1,5 @@
 """The documentation site builds without warnings, and works offline in a browser."""
 
-from __future__ import annotations
-
 import html
 import importlib
 import inspect

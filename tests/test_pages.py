@@ -46,5 +46,5 @@ def test_the_command_rejects_an_unknown_name_before_it_writes(pages, tmp_path, c
     with pytest.raises(SystemExit):
         main(["stale", "stael"], pages)
 
-    assert "there is no page 'stael'; choose from current, stale, missing" in capsys.readouterr().err
+    assert "invalid choice: 'stael'" in capsys.readouterr().err
     assert _texts(tmp_path) == {"current": "new", "stale": "old"}

@@ -59,13 +59,11 @@ GENERATORS: Final[Mapping[str, Callable[[], None]]] = {
 
 
 def main() -> None:
-    known = ", ".join(GENERATORS)
     parser = argparse.ArgumentParser(prog="python -m tools.regenerate", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="NAME", help=f"any of {known}; the default is all")
+    parser.add_argument(
+        "names", nargs="*", choices=GENERATORS, metavar="NAME", help="any of %(choices)s; the default is all"
+    )
     names = parser.parse_args().names
-    for name in names:
-        if name not in GENERATORS:
-            parser.error(f"there is no generator {name!r}; choose from {known}")
 
     failed = []
     for name in names or GENERATORS:

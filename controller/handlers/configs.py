@@ -149,7 +149,7 @@ def _incremental_changes(
     for config in resource.configs:
         if config.name in changes:
             reject(ErrorCode.invalid_request, f"Error due to duplicate config keys: {config.name}")
-        if config.config_operation == _SET and config.value is not None:
+        if config.config_operation == AlterOperation.SET and config.value is not None:
             changes[config.name] = config.value
         elif _deletes(context, config):
             changes[config.name] = None
@@ -264,7 +264,7 @@ class _Alteration:
         guardrails.validate_keys((type_, name), current, changes)
         eligible_leaders.check_config(self.context, type_, name, changes)
         patterns = changes.get("match")
-        if type_ == _CLIENT_METRICS and patterns:
+        if type_ == ResourceType.CLIENT_METRICS and patterns:
             self.pattern_length += min(len(patterns), MAX_VALUE_LENGTH)
             if self.pattern_length > _MAX_PATTERN_LENGTH:
                 reject(
@@ -275,9 +275,9 @@ class _Alteration:
         unchecked_part = _validate(self.context, type_, name, current, changes)
         if unchecked_part:
             self.unchecked_patterns[name] = unchecked_part
-        if unchecked_part or type_ in (_BROKER, _GROUP):
+        if unchecked_part or type_ in (ResourceType.BROKER, ResourceType.GROUP):
             self.may_warn = True
-        writes_unchanged = type_ == _BROKER
+        writes_unchanged = type_ == ResourceType.BROKER
         if self.context.policies.alter_config is not None:
             policy_configs = {
                 key: value for key, value in named.items() if writes_unchanged or current.get(key) != value
@@ -315,14 +315,6 @@ class _Alteration:
 _MAX_PATTERN_LENGTH: Final = MAX_VALUE_LENGTH
 """The total length of patterns in one request. They are parsed character by character, while heartbeats wait."""
 _TYPES: Final = frozenset(ResourceType)
-# In Python 3.11, looking up a member of an enum costs as much as two function calls.
-_TOPIC: Final = ResourceType.TOPIC
-_BROKER: Final = ResourceType.BROKER
-_GROUP: Final = ResourceType.GROUP
-_CLIENT_METRICS: Final = ResourceType.CLIENT_METRICS
-_SET: Final = AlterOperation.SET
-_ALTER_CONFIGS: Final = Operation.ALTER_CONFIGS
-_CLUSTER: Final = Resource.CLUSTER
 _CORDONED: Final = "cordoned.log.dirs"
 _DEAD_LETTERS: Final = "errors.deadletterqueue.topic.name"
 _REQUIRED_PERMISSIONS: Final[Mapping[int, tuple[Resource, ErrorCode]]] = {
@@ -343,17 +335,19 @@ def _check_permitted(context: Context, type_: int, name: str) -> None:
             "that controller.",
         )
     resource, code = requirement
-    if not context.permits(_ALTER_CONFIGS, resource, CLUSTER_NAME if resource is _CLUSTER else name):
+    if not context.permits(
+        Operation.ALTER_CONFIGS, resource, CLUSTER_NAME if resource is Resource.CLUSTER else name
+    ):
         reject(code, f"Not authorized to change the configs of {ResourceType(type_).name} '{name}'.")
 
 
 def _check_exists(context: Context, type_: int, name: str) -> None:
-    if type_ == _TOPIC:
+    if type_ == ResourceType.TOPIC:
         if not name:
             reject(ErrorCode.invalid_request, "Default topic resources are not allowed.")
         if context.image.topics.by_name(name) is None:
             reject(ErrorCode.unknown_topic_or_partition, f"The topic '{name}' does not exist.")
-    elif type_ == _BROKER:
+    elif type_ == ResourceType.BROKER:
         node_id = broker_id_of(name)
         if node_id is not None and not _is_known_node(context, node_id):
             reject(
@@ -362,7 +356,7 @@ def _check_exists(context: Context, type_: int, name: str) -> None:
                 "the empty name sets the default of the whole cluster.",
             )
     elif not name:
-        kind = "client metrics" if type_ == _CLIENT_METRICS else "group"
+        kind = "client metrics" if type_ == ResourceType.CLIENT_METRICS else "group"
         reject(ErrorCode.invalid_request, f"Default {kind} resources are not allowed.")
 
 
@@ -381,7 +375,7 @@ def _validate(
 ) -> str | None:
     """Validates the changes. Returns the part of a subscription's patterns that only a broker can validate."""
     validated_keys = _keys_to_validate(current, changes)
-    if type_ == _BROKER:
+    if type_ == ResourceType.BROKER:
         _validate_broker(context, name, changes, validated_keys)
         cordoned = changes.get(_CORDONED)
         if cordoned is not None and _CORDONED in validated_keys:
@@ -393,9 +387,9 @@ def _validate(
             merged.pop(key, None)
         else:
             merged[key] = value
-    if type_ == _TOPIC:
+    if type_ == ResourceType.TOPIC:
         _validate_topic(context, merged, current, validated_keys)
-    elif type_ == _GROUP:
+    elif type_ == ResourceType.GROUP:
         validate_group_configs(merged, static=context.config.static, changed=validated_keys)
     else:
         return validate_client_metrics_configs(merged, changed=validated_keys)

@@ -29,9 +29,6 @@ _NODE_REQUESTS: Final = (
     UnregisterControllerRequest,
 )
 _NODE_AND_ISR_REQUESTS: Final = (*_NODE_REQUESTS, AlterPartitionRequest, AssignReplicasToDirsRequest)
-# Every request is checked against these, and Python 3.11 is slow to look up a member of an enum.
-_PRE_MIGRATION: Final = MigrationState.PRE_MIGRATION
-_MIGRATION: Final = MigrationState.MIGRATION
 
 
 def is_controlled_by_broker(image: MetadataImage) -> bool:
@@ -62,7 +59,7 @@ def is_claiming(image: MetadataImage) -> bool:
 
 def is_dual_written(image: MetadataImage, request: object) -> bool:
     """Whether ZooKeeper must have room for what this request writes. Changes of leaders and ISRs always fit."""
-    return image.migration is _MIGRATION and not isinstance(request, _NODE_AND_ISR_REQUESTS)
+    return image.migration is MigrationState.MIGRATION and not isinstance(request, _NODE_AND_ISR_REQUESTS)
 
 
 def rejection_reason(image: MetadataImage, request: object) -> str | None:
@@ -73,7 +70,7 @@ def rejection_reason(image: MetadataImage, request: object) -> str | None:
         return (
             "The cluster was rolled back to ZooKeeper, and a broker is its controller. Nothing was changed."
         )
-    if image.migration is _PRE_MIGRATION and not isinstance(request, _NODE_REQUESTS):
+    if image.migration is MigrationState.PRE_MIGRATION and not isinstance(request, _NODE_REQUESTS):
         return (
             "The metadata is still in ZooKeeper: a broker in ZooKeeper mode is the controller until the migration has "
             "copied it to the quorum. Nothing was changed."

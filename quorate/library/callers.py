@@ -203,9 +203,8 @@ class _AsyncioWatch:
         self._timer: asyncio.TimerHandle | None = None
         """The timer of the next check, or None while the watch is stopped."""
         self._cancellations = 0
-        self._foreign_at_start = task.cancelling()
-        self._foreign_at_end = 0
-        """The number of other pending cancellations when this watch first cancelled the task."""
+        self._foreign = task.cancelling()
+        """The number of cancellations that were already pending when the block began."""
 
     def start(self) -> None:
         self._check_after(self._lease.remaining_s())
@@ -229,29 +228,13 @@ class _AsyncioWatch:
     def _check(self) -> None:
         remaining_s = self._lease.remaining_s()
         if not remaining_s:
-            if not self._cancellations:
-                self._foreign_at_end = self._task.cancelling()
             self._cancellations += 1
             self._task.cancel(_LOCK_LOST_MESSAGE)
         self._check_after(remaining_s or _CANCEL_AGAIN_S)
 
-    def has_caused(self, error: asyncio.CancelledError) -> bool:
+    def is_only_cause(self) -> bool:
         """Whether this watch is the only cause of the cancellation."""
-        if not self._cancellations or self._task.cancelling() > self._foreign_at_end + self._cancellations:
-            return False
-        if self._foreign_at_end <= self._foreign_at_start:
-            return True
-        # Before Python 3.13, a TaskGroup whose child has failed can leave its own cancellation open.
-        return not _has_foreign_cancellation(error)
-
-
-def _has_foreign_cancellation(error: BaseException | None) -> bool:
-    """Whether the error is a cancellation from elsewhere, or has interrupted the cleanup after one."""
-    while error is not None:
-        if isinstance(error, asyncio.CancelledError) and error.args != (_LOCK_LOST_MESSAGE,):
-            return True
-        error = error.__context__
-    return False
+        return self._cancellations > 0 and self._task.cancelling() <= self._foreign + self._cancellations
 
 
 @contextlib.contextmanager
@@ -261,8 +244,8 @@ def _cancelling_asyncio(task: asyncio.Task[Any], lease: Lease) -> Iterator[None]
     lease.on_end(partial(_threadsafe_scheduler(), watch.on_end))
     try:
         yield
-    except asyncio.CancelledError as error:
-        if not watch.has_caused(error):
+    except asyncio.CancelledError:
+        if not watch.is_only_cause():
             raise
     finally:
         watch.stop()

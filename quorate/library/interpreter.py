@@ -66,7 +66,7 @@ def _close_after_crash() -> None:
 
     Python joins its threads before `atexit`, so a thread in an election would keep a crashed program alive.
     """
-    if hasattr(sys, "last_value"):
+    if hasattr(sys, "last_exc"):
         for connection, opener in open_connections.copy().items():
             if opener is threading.main_thread():
                 connection.close()

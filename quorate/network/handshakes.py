@@ -34,7 +34,7 @@ def _tls_cause(error: BaseException) -> ssl.SSLError | None:
 
 
 def _is_eof(cause: ssl.SSLError) -> bool:
-    """Whether the error is an EOF. Python 3.11.2 reports one with a different class, and without a reason."""
+    """Whether the other side has ended the stream, with or without TLS's close_notify."""
     eof_errors = (ssl.SSLEOFError, ssl.SSLZeroReturnError, ssl.SSLSyscallError)
     return isinstance(cause, eof_errors) or cause.reason == _EOF_REASON
 

@@ -70,7 +70,7 @@ def check_out(release: str, directory: pathlib.Path) -> pathlib.Path:
     packages = _FOLDERS_BEFORE_0_7.intersection(_git("ls-tree", "--name-only", commit).decode().split())
     extract(commit, directory / "quorate", *sorted(packages))
     if _git("ls-tree", commit, "tools/package"):
-        # Python 3.14 refuses to extract the link to the manual, which points outside the directory.
+        # tarfile refuses to extract the link to the manual, which points outside the directory.
         extract(f"{commit}:tools/package", directory / "quorate", "*.py", "py.typed")
     else:  # the first release was a namespace package, which the installed one would hide
         (directory / "quorate" / "__init__.py").touch()

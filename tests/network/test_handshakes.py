@@ -1,4 +1,4 @@
-"""Explanations of failed TLS handshakes, for the errors of every Python version."""
+"""Explanations of failed TLS handshakes."""
 
 import ssl
 from types import SimpleNamespace

@@ -11,10 +11,7 @@ def unpack(archive: pathlib.Path, into: pathlib.Path) -> None:
     """Extracts an archive of `artefacts/`."""
     trimmed, sizes = _without_trailing_zeros(archive)
     with tarfile.open(fileobj=io.BytesIO(trimmed)) as opened:
-        if hasattr(tarfile, "data_filter"):  # Python 3.11 has it since 3.11.4, and later ones ask for it
-            opened.extractall(into, filter="data")
-        else:
-            opened.extractall(into)
+        opened.extractall(into)
     for member, size in sizes.items():
         os.truncate(into / member.name, size)
         os.utime(into / member.name, (member.mtime, member.mtime))

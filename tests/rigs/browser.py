@@ -3,8 +3,6 @@
 Playwright keeps an asyncio loop running in the main thread, so the browser lives for one module.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pathlib

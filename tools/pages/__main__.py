@@ -27,14 +27,11 @@ PAGES: Final[Mapping[str, Generators]] = {
 
 
 def main(arguments: Sequence[str], pages: Mapping[str, Generators] = PAGES) -> None:
-    known = ", ".join(pages)
     parser = argparse.ArgumentParser(prog="python -m tools.pages", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="PAGE", help=f"any of {known}; the default is all")
+    parser.add_argument(
+        "names", nargs="*", choices=pages, metavar="PAGE", help="any of %(choices)s; the default is all"
+    )
     names = parser.parse_args(arguments).names
-    for name in names:
-        if name not in pages:  # before Python 3.12, `choices` would reject an empty list
-            parser.error(f"there is no page {name!r}; choose from {known}")
-
     for name in names or pages:
         for path, generate in pages[name].items():
             _rewrite(path, generate())

@@ -290,7 +290,6 @@ class Coordinator:
 
     def _prepare_exit(self) -> Callable[[], None]:
         """Releases the locks of the threads that have ended, and returns the wait for the others."""
-        # Before Python 3.13, `is_alive` is false for a running thread after Ctrl-C has interrupted its `join`.
         running = set(threading.enumerate()) - {threading.main_thread()}
         for attempt in self._attempts.holding():
             if attempt.owner.thread not in running:

@@ -5,7 +5,8 @@ of a pattern. They also differ in meaning: in Java, the shorthand classes and `(
 Each character or class is translated under the flags in force, so the result needs no flags of its own.
 
 The reference is JDK 25, except for word boundaries. `JavaPattern` reports the inputs for which Python's Unicode tables
-cannot reproduce Java's result.
+cannot reproduce Java's result. It does not report characters that are newer than the JDK's tables: Python knows their
+categories, while Java takes them for unassigned.
 """
 
 import itertools
@@ -158,11 +159,7 @@ class _Translator:
             self._skip_comments()
             if self._text[self._position : self._position + 1] in ("", ")"):
                 return "".join(parts)
-            if parts and (match := self._take(rf"({_QUANTIFIER})\+")):
-                # Python before 3.11.5 gets a possessive quantifier wrong after a lookahead.
-                parts[-1] = f"(?>{parts[-1]}{match[1]})"
-            else:
-                parts.append(self._item(depth))
+            parts.append(self._item(depth))
 
     def _item(self, depth: int) -> str:
         if match := self._take(rf"\||{_QUANTIFIER}"):

@@ -6,7 +6,7 @@ Python's `ssl` has no callback for verification, so they run when OpenSSL has co
 
 import hashlib
 import ssl
-from typing import Any, Final
+from typing import Final
 
 from quorate.network.handshakes import WRONG_HOST
 from quorate.network.security.host_names import host_mismatch
@@ -42,32 +42,20 @@ class VerifyingContext(ssl.SSLContext):
             fields, host = tls.getpeercert() or {}, tls.server_hostname or ""
             _refuse(host_mismatch(fields, host, as_zookeeper=self._settings.as_zookeeper), WRONG_HOST)
 
-    def _chain_rejection_reason(self, tls: Any, leaf: bytes) -> str | None:
+    def _chain_rejection_reason(self, tls: ssl.SSLObject | ssl.SSLSocket, leaf: bytes) -> str | None:
         digest = hashlib.sha256(leaf).digest()
         if tls.session_reused:
             why = (
                 None if digest in self._accepted else "it resumes a session that is not known; connect again"
             )
         else:
-            try:
-                chains = _chains(tls)
-            except AttributeError, TypeError:
-                return "this build of Python does not show the chain, so it cannot be checked; use CPython"
-            why = chain_rejection_reason(*chains)
+            why = chain_rejection_reason(tls.get_unverified_chain(), tls.get_verified_chain())
         if why is None and tls.server_side:
             self._accepted.pop(digest, None)
             self._accepted[digest] = None
             if len(self._accepted) > MAX_REMEMBERED:
                 del self._accepted[next(iter(self._accepted))]
         return why
-
-
-def _chains(tls: Any) -> list[list[bytes]]:
-    """Returns the peer's presented and verified chains, in DER. The methods are public only from Python 3.13."""
-    chains = tls._sslobj.get_unverified_chain(), tls._sslobj.get_verified_chain()
-    return [
-        [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain] for chain in chains
-    ]
 
 
 def _refuse(why: str | None, code: int) -> None:

@@ -2,7 +2,6 @@
 
 import socket
 import ssl
-import types
 
 import pytest
 import trio
@@ -84,16 +83,6 @@ def test_chain_within_javas_limits_is_accepted(plans):
     )
 
     assert server.version() == "TLSv1.3"
-
-
-def test_peer_is_refused_if_python_does_not_show_its_chain():
-    server = context(GOOD.keystore(), GOOD.pem, serves=True)
-    tls = types.SimpleNamespace(
-        getpeercert=lambda binary_form: GOOD.certificate, session_reused=False, _sslobj=object()
-    )
-
-    with pytest.raises(ssl.SSLCertVerificationError, match="does not show the chain"):
-        server.verify(tls)
 
 
 def test_identifier_beyond_javas_limit_is_not_decoded():
