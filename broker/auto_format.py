@@ -18,6 +18,7 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import cluster_id_warning, split_quorum_name
+from quorate.metadata.path_checks import is_dir
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.network.connection import CallFailed, ClientSecurity
@@ -81,7 +82,7 @@ def _is_empty(directory: Path) -> bool:
         read_meta(files, directory)
     except NotFormatted, HalfFormatted:
         with failing_storage("Reading the directory", directory):
-            names = occupants(files.names(directory)) if directory.is_dir() else []
+            names = occupants(files.names(directory)) if is_dir(directory) else []
         return all(name == QUORUM_STATE or name.endswith(TEMPORARY_SUFFIX) for name in names)
     return False
 

@@ -19,6 +19,7 @@ from typing import Final, Literal, Protocol
 
 from quorate.metadata import ownership, system
 from quorate.metadata.errors import StorageFailed
+from quorate.metadata.path_checks import is_dir
 
 Mode = Literal["read", "write", "update", "replace", "new"]
 """How a file is opened. For "read" and "write" it must exist, and for "new" it must not. "update" creates it if it
@@ -218,7 +219,7 @@ class RealFiles:
 
     def make_directory(self, directory: Path) -> None:
         for path in (*reversed(directory.parents), directory):
-            if not path.is_dir():
+            if not is_dir(path):
                 ownership.make_directory(path)
                 self.sync_directory(path.parent)
 

@@ -16,6 +16,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple, Self
 
+from quorate.metadata.path_checks import is_dir
+
 _OPEN: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _FILE_MODE: Final = 0o640
 PRIVATE: Final = 0o600
@@ -99,7 +101,7 @@ def make_directory(path: Path) -> None:
     try:
         path.mkdir()
     except FileExistsError:
-        if not path.is_dir():
+        if not is_dir(path):
             raise
         return
     if os.geteuid() == 0:

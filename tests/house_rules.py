@@ -32,6 +32,7 @@ IMPURE_LIBRARIES: Final = (
 )
 SHELL_MODULES: Final = (
     "quorate.metadata.clock",
+    "quorate.metadata.path_checks",
     "quorate.network.cluster_client",
     "quorate.network.listener",
     "quorate.raft.node",
@@ -218,6 +219,14 @@ def pure_code_never_waits(repository: Repository) -> Iterator[str]:
     for module in repository.pure:
         if any(isinstance(node, waiting) for node in ast.walk(module.tree)):
             yield f"{module.path} has async code"
+
+
+@rule
+def no_path_check_hides_an_error(repository: Repository) -> Iterator[str]:
+    """`entry` is the name for an `os.DirEntry`, whose methods raise such errors."""
+    for module in repository.source:
+        for name in sorted(set(re.findall(r"(?<!\bentry)\.(exists|is_dir|is_file)\(\)", module.text))):
+            yield f"{module.path} calls Path.{name}: use {name} of metadata/path_checks.py"
 
 
 # --- imports

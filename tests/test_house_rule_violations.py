@@ -169,6 +169,11 @@ VIOLATIONS: Final = [
         ],
     ),
     Violation(
+        rules.no_path_check_hides_an_error,
+        {"controller/server.py": "found = path.exists() or entry.is_dir()"},
+        ["controller/server.py calls Path.exists: use exists of metadata/path_checks.py"],
+    ),
+    Violation(
         rules.every_module_has_a_docstring,
         {"controller/server.py": '""" """'},
         ["controller/server.py has no docstring"],

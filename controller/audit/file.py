@@ -17,6 +17,7 @@ from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.explained import ErrorKind
+from quorate.metadata.path_checks import exists
 from quorate.raft.log.errors import StorageRefused
 from quorate.server.log_sink import LogSink
 from quorate.server.metrics.families import Sample, counter
@@ -125,7 +126,7 @@ def check_audit_path(path: pathlib.Path | None) -> None:
     if path is None:
         return
     with _explaining_failure(path):
-        if not path.exists():
+        if not exists(path):
             probe_directory(pathlib.Path(os.path.realpath(path)).parent)
         elif not (path.is_fifo() and os.access(path, os.W_OK)):  # closing a pipe would end its reader's input
             os.close(_open(path))

@@ -31,6 +31,7 @@ from quorate.local import security_files
 from quorate.local.security_files import SecurityFiles, write_private
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.features import default_features, format_records
 from quorate.network.connection import ClientSecurity
@@ -103,7 +104,7 @@ class ClusterFiles:
     def security(self) -> SecurityFiles | None:
         """The certificates and passwords, or None if the cluster was not created with `ClusterSpec.secure`."""
         files = SecurityFiles(self.directory / security_files.FOLDER)
-        return files if files.passwords.exists() else None
+        return files if exists(files.passwords) else None
 
     @property
     def client_config(self) -> pathlib.Path | None:
@@ -111,7 +112,7 @@ class ClusterFiles:
         if self.security is not None:
             return self.security.command_config(security_files.ADMIN)
         path = self.directory / _CLIENT_FILE
-        return path if path.exists() else None
+        return path if exists(path) else None
 
     def client_security(self) -> ClientSecurity:
         """The administrator's credentials, for every node.
@@ -153,7 +154,7 @@ def lay_out(
     spec = spec or ClusterSpec()
     directory = directory.absolute()
     _make_directory(directory)
-    if (directory / _SUMMARY_FILE).exists():
+    if exists(directory / _SUMMARY_FILE):
         files = _read_cluster(directory)
         _check_controllers(files, spec)
         _check_security(files, spec)
@@ -300,10 +301,10 @@ def format_spare(node: NodeFiles, cluster_id: str, rng: random.Random) -> None:
 def _remove_unfinished(directory: pathlib.Path) -> None:
     """Removes the files of an incomplete layout, and nothing else: no node has ever run on them."""
     unfinished = directory / _UNFINISHED_FILE
-    if unfinished.exists():
+    if exists(unfinished):
         for pattern in ("controller-*", "broker-*", security_files.FOLDER, _CLIENT_FILE):
             for leftover in directory.glob(pattern):
-                if leftover.is_dir():
+                if is_dir(leftover):
                     shutil.rmtree(leftover)
                 else:
                     leftover.unlink()

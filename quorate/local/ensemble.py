@@ -26,6 +26,7 @@ from quorate.local.proxy import CLIENTS, Network, Party
 from quorate.local.readiness import Readiness, wait_until_ready
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import NodeId
+from quorate.metadata.path_checks import exists
 from quorate.network.background import background_tasks
 from quorate.network.ports import LOOPBACK, HeldPorts
 
@@ -110,7 +111,7 @@ def write_members(members: Sequence[MemberFiles], settings: Mapping[str, str] | 
         if member.quorum_port is not None
     }
     for member in members:
-        if member.config.exists():
+        if exists(member.config):
             _update_data_dir(member)
             continue
         member.data.mkdir(parents=True, exist_ok=True)

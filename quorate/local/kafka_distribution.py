@@ -13,6 +13,7 @@ import subprocess
 from typing import Final
 
 from quorate.metadata.command_errors import Refused, TimedOut
+from quorate.metadata.path_checks import exists
 from quorate.metadata.records.features import NEW_CLUSTER_METADATA_VERSION, parse_supported_release
 from quorate.metadata.reporting import Announce, ignore
 
@@ -103,7 +104,7 @@ def java() -> str:
     home = os.environ.get("JAVA_HOME")
     if home:
         executable = pathlib.Path(home) / "bin" / "java"
-        if executable.exists():
+        if exists(executable):
             return str(executable)
     on_path = shutil.which("java")
     if on_path is None:
@@ -143,9 +144,9 @@ def from_maven(version: str, announce: Announce = ignore, *, with_tools: bool = 
     if with_tools:
         project = project.replace("  </dependencies>\n", _TOOLS)
     cached = _cache() / f"kafka-{version}-{hashlib.sha256(project.encode()).hexdigest()[:12]}.classpath"
-    if cached.exists():
+    if exists(cached):
         class_path = cached.read_text().strip()
-        if all(pathlib.Path(path).exists() for path in class_path.split(os.pathsep)):
+        if all(exists(pathlib.Path(path)) for path in class_path.split(os.pathsep)):
             return class_path
     if shutil.which("mvn") is None:
         raise Refused(

@@ -31,6 +31,7 @@ from quorate.local.ensemble import (
 )
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import NodeId
+from quorate.metadata.path_checks import exists
 from quorate.network.ports import HeldPorts
 from quorate.server.config.files import read
 
@@ -75,7 +76,7 @@ def lay_out(
     """
     directory = directory.absolute()
     directory.mkdir(parents=True, exist_ok=True)
-    if (directory / _QUORUM_SUMMARY_FILE).exists():
+    if exists(directory / _QUORUM_SUMMARY_FILE):
         raise Refused(
             "This directory has a cluster with a quorum.",
             where=str(directory),
@@ -83,7 +84,7 @@ def lay_out(
             remedy="name another directory with --dir, or omit --zookeeper",
         )
     summary = directory / _SUMMARY_FILE
-    if summary.exists():
+    if exists(summary):
         servers = _load_members(summary, members, ports)
         configs = sorted(directory.glob("broker-*.toml"))
         nodes = [_read_broker(directory, config) for config in configs]

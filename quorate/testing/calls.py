@@ -11,6 +11,7 @@ import trio
 
 from quorate.local.scratch import scratch_directory
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.path_checks import exists, is_file
 from quorate.testing.isolation import call
 
 
@@ -41,7 +42,7 @@ def unused_directory(directory: str | os.PathLike[str] | None) -> Iterator[pathl
     """Yields the given directory, which must be new or empty and is kept, or else a temporary one."""
     with contextlib.ExitStack() as stack:
         path = pathlib.Path(directory or stack.enter_context(scratch_directory("quorate-")))
-        if path.exists() and (path.is_file() or any(path.iterdir())):
+        if exists(path) and (is_file(path) or any(path.iterdir())):
             raise ValueError(f"{path} is in use: `directory` must be new or empty.")
         yield path
 

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 from quorate.metadata.files import RealFiles, copy_file
 from quorate.metadata.ids import FIRST_OFFSET, Offset
+from quorate.metadata.path_checks import exists
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.control import LeaderChangeRecord
 from quorate.metadata.records.declare import Record
@@ -99,7 +100,7 @@ class DiscardedRecords:
         end = self._log.summary().end
         folder = self._directory / DISCARDED / f"{end.offset}-{end.epoch}"
         repeats = 0
-        while folder.exists():  # another history may have ended at the same position
+        while exists(folder):  # another history may have ended at the same position
             repeats += 1
             folder = folder.with_name(f"{end.offset}-{end.epoch}-{repeats}")
         try:

@@ -22,6 +22,7 @@ from quorate.admin.text.shell import quote
 from quorate.cluster.access import ClientSettings
 from quorate.cluster.client_settings import client_settings_from, examine, is_public
 from quorate.metadata.command_errors import Refused, WrongUsage
+from quorate.metadata.path_checks import is_file
 from quorate.metadata.reporting import Warn
 from quorate.network.security import jaas
 from quorate.network.security.login_entries import JAAS_KEY
@@ -65,7 +66,7 @@ def read(name: str) -> Profile:
     path, *others = profile_files.existing_files(name)
     if others:
         raise Refused(f"The profile {name} has two files.", where=f"{path}, {others[0]}", remedy="remove one")
-    if not path.is_file():
+    if not is_file(path):
         raise files.unreadable(str(path), "It is neither a regular file nor a link to one.")
     if path.stat().st_mode & stat.S_IWOTH:
         raise Refused(

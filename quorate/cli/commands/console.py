@@ -19,6 +19,7 @@ from quorate.console.actions import Actions
 from quorate.console.site import console_site
 from quorate.console.sources import HistorySource, LiveSource, stored_sources
 from quorate.metadata.command_errors import WrongUsage
+from quorate.metadata.path_checks import exists
 
 Directories = Annotated[
     list[pathlib.Path] | None,
@@ -60,7 +61,7 @@ def console(
 
     Reads the metadata log of Quorate or Kafka controllers, running or stopped.
     """
-    if more and not directory and not more[0].exists():
+    if more and not directory and not exists(more[0]):
         raise WrongUsage(f"{more[0]} is not a directory.", remedy="for a cluster, use --bootstrap HOST:PORT")
     paths = [*(directory or ()), *(more or ())]
     if paths and allow_changes:

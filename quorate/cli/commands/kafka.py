@@ -32,6 +32,7 @@ from quorate.local.kafka_process import KafkaProcess
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
+from quorate.metadata.path_checks import exists
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.raft import DescribeQuorumResponse
 from quorate.metadata.records.features import (
@@ -193,7 +194,7 @@ def _broker_files(
     log_dirs: int,
 ) -> KafkaBrokerFiles:
     directory = directory.absolute()
-    if directory.exists():
+    if exists(directory):
         existing = find_broker(directory, quorum.cluster_id)
         ports.hold(existing.port, existing.name)
         return existing

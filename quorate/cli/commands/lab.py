@@ -15,6 +15,7 @@ from quorate.cli.terminal.make_command import offline_command
 from quorate.cli.terminal.output import Printer, say
 from quorate.cli.terminal.page_options import NoBrowserOption, PortOption
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.path_checks import exists
 
 app = App(cls=AliasGroup, rich_markup_mode=None, add_completion=False)
 
@@ -86,7 +87,7 @@ def export(
         directory.mkdir(parents=True, exist_ok=True)
         pages = {directory / name: page for name, page in exported_pages(menu)}
         for path in pages:
-            if path.exists() and b"<title>Quorate lab</title>" not in path.read_bytes():
+            if exists(path) and b"<title>Quorate lab</title>" not in path.read_bytes():
                 raise Refused(
                     "No page was written.",
                     why=f"{path} is not a page of the lab",

@@ -17,6 +17,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.path_checks import is_file
 from quorate.metadata.reporting import Warn
 from quorate.metadata.system import mount_point, mount_table
 from quorate.raft.log import layout
@@ -251,7 +252,7 @@ def _names(directory: Path) -> list[str]:
 
 
 def _read(path: Path) -> str:
-    if not path.is_file():
+    if not is_file(path):
         return ""
     with path.open("rb") as file:
         return file.read(_MAX_IDENTITY_BYTES).decode(errors="replace")

@@ -27,6 +27,7 @@ from quorate.cli.terminal.output import warn
 from quorate.ensemble.config.assumed_id import ASSUMED_IDS, write_assumed_id
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import failing_storage
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.metadata.system import mount_point
 from quorate.procedures.mixed_quorum.jmx_agent import container_advice
 from quorate.server.config import files, jaas_file
@@ -181,7 +182,7 @@ def _choose_member_id(texts: dict[str, Text]) -> None:
         return  # the member reports that
     path = Path(texts["dataDir"].cleaned.strip()) / "myid"
     with failing_storage("Reading the file myid", path.parent):
-        stored = files.read_text(path) if path.exists() else ""  # a crash may have left it empty
+        stored = files.read_text(path) if exists(path) else ""  # a crash may have left it empty
     member_id = zookeeper.id_to_store(os.environ, texts, stored or None)
     if member_id is not None:
         ASSUMED_IDS[path] = str(member_id)
@@ -195,4 +196,4 @@ def _data_directory(own: Path, official: Path) -> Path:
 def _is_in_use(directory: Path) -> bool:
     """Tells whether a directory is a mount point or has files."""
     with failing_storage("Reading the directory", directory):
-        return directory.is_dir() and (mount_point(directory) == directory or any(directory.iterdir()))
+        return is_dir(directory) and (mount_point(directory) == directory or any(directory.iterdir()))

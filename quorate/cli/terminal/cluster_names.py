@@ -17,6 +17,7 @@ from quorate.admin.client.session import Session, open_session
 from quorate.cli.terminal import connection
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import RequestRejected
+from quorate.metadata.path_checks import is_file
 from quorate.metadata.protocol.configs import ListConfigResourcesRequest
 from quorate.metadata.reporting import CollectedWarnings, ignore
 
@@ -67,7 +68,7 @@ async def brokers(session: Session) -> list[str]:
 
 async def _query_cluster(query: _Query, values: Mapping[str, str]) -> list[str]:
     file = pathlib.Path(values["--command-config"]) if "--command-config" in values else None
-    if file is not None and not file.is_file():  # such as /dev/stdin, which would take the user's keystrokes
+    if file is not None and not is_file(file):  # such as /dev/stdin, which would take the user's keystrokes
         return []
     common = {
         "bootstrap": values.get("--bootstrap"),

@@ -24,6 +24,7 @@ from quorate.cli.terminal.make_command import confirm
 from quorate.cli.terminal.move_options import MoveOptions
 from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused, WrongUsage
+from quorate.metadata.path_checks import exists
 from quorate.procedures.replicas.checks import partition_names
 from quorate.procedures.replicas.goals import Goal
 from quorate.procedures.replicas.permissions import read_permission_warnings
@@ -79,7 +80,7 @@ class MoveCommand:
 
     async def cancel(self, *, may_have_ended: bool = False) -> None:
         with self._open_state_file(await self.session.cluster_id()) as file:
-            if not may_have_ended and not self.path.exists():
+            if not may_have_ended and not exists(self.path):
                 raise Refused(
                     f"There is no interrupted {self.goal.noun} to cancel.",
                     where=str(self.path.absolute()),

@@ -17,6 +17,7 @@ from quorate.disks.kafka_disks.typed_json import Mismatch, MissingMember, decode
 from quorate.metadata.bounded_json import read_json
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, replace_file
+from quorate.metadata.path_checks import is_file
 
 FINISH_WITH_OLD_RELEASE: Final = "finish or revert this migration with Quorate 0.8.0"
 """The remedy for a migration that a release before 0.4.0 began. Its files lack values that later steps need."""
@@ -42,7 +43,7 @@ def write_checked(path: pathlib.Path, noun: str, value: object) -> None:
 
 def has_file_header(path: pathlib.Path, noun: str) -> bool:
     """Tells whether the path is a file that begins like one of this kind."""
-    if not path.is_file():
+    if not is_file(path):
         return False
     beginning = f'{{"quorate_{noun}"'.encode()
     with path.open("rb") as file:

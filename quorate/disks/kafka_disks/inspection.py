@@ -19,6 +19,7 @@ from quorate.disks.kafka_disks.segments import Unreadable
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.findings import Finding
 from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.path_checks import is_file
 
 
 @attrs.frozen(kw_only=True)
@@ -120,7 +121,7 @@ def check_replaceable(out: pathlib.Path) -> None:
     """Raises `Refused` if the output path exists and is not an inventory."""
     if os.path.lexists(out):
         head = b'{"quorate_inventory"'
-        if out.is_file():
+        if is_file(out):
             with out.open("rb") as file:
                 if head.startswith(file.read(len(head))):
                     return

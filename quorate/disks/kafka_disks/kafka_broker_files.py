@@ -22,6 +22,7 @@ from quorate.disks.kafka_disks.meta_properties import META, read_meta_values
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.metadata.ids import random_uuid, uuid_to_text
+from quorate.metadata.path_checks import exists
 from quorate.network.ports import LOOPBACK
 from quorate.server.config import files as config_files
 
@@ -106,7 +107,7 @@ def lay_out_broker(plan: KafkaBrokerPlan, rng: random.Random) -> KafkaBrokerFile
         Refused: the directory is of another broker or cluster, or the id is a controller's.
     """
     files = KafkaBrokerFiles(id=plan.id, port=plan.port, directory=plan.directory)
-    if files.config.exists():
+    if exists(files.config):
         return find_broker(plan.directory, plan.cluster_id)
     if plan.id in plan.voters:
         raise Refused(
@@ -137,7 +138,7 @@ def lay_out_broker(plan: KafkaBrokerPlan, rng: random.Random) -> KafkaBrokerFile
 def ensure_logging(files: KafkaBrokerFiles) -> None:
     """Configures logging to the console, for all releases. Existing files are not changed."""
     for path, text in ((files.log4j_2, _LOG4J_2), (files.reload4j, _RELOAD4J)):
-        if not path.exists():
+        if not exists(path):
             path.write_text(text)
 
 
@@ -148,7 +149,7 @@ def find_broker(directory: pathlib.Path, cluster_id: str) -> KafkaBrokerFiles:
         Refused: it belongs to another cluster, or cannot be read.
     """
     path = directory / _SETTINGS
-    texts = config_files.read_properties(path) if path.exists() else {}
+    texts = config_files.read_properties(path) if exists(path) else {}
     values = {key: text.cleaned.strip() for key, text in texts.items()}
     try:
         id, port = int(values["node.id"]), int(values["listeners"].rpartition(":")[2])

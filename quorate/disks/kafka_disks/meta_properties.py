@@ -14,6 +14,7 @@ import attrs
 
 from quorate.disks.kafka_disks.segments import Unreadable
 from quorate.metadata.ids import is_uuid_text
+from quorate.metadata.path_checks import exists
 from quorate.server.config import files as config_files
 from quorate.server.config.settings import InvalidSettings
 
@@ -40,7 +41,7 @@ def read_meta_values(directory: pathlib.Path) -> dict[str, str]:
         InvalidSettings: the file cannot be read.
     """
     path = directory / META
-    if not path.exists():
+    if not exists(path):
         return {}
     return {key: text.value.strip() for key, text in config_files.read_properties(path).items()}
 

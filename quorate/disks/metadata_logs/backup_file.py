@@ -22,6 +22,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.path_checks import exists, is_file
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 from quorate.raft.log.layout import snapshot_id_of
 from quorate.raft.log.snapshot_format import BadSnapshot, SnapshotChecker
@@ -97,7 +98,7 @@ def backup_content(
 
 
 def check_is_new(path: pathlib.Path) -> None:
-    if path.exists():
+    if exists(path):
         raise Refused(
             "The file already exists.",
             where=str(path),
@@ -114,7 +115,7 @@ def write_backup_file(path: pathlib.Path, content: bytes) -> None:
 
 def is_backup(path: pathlib.Path) -> bool:
     """Whether the path is a file that begins like a backup."""
-    if not path.is_file():
+    if not is_file(path):
         return False
     beginning = f'{{"{_FORMAT_KEY}"'.encode()
     with path.open("rb") as file:
@@ -123,7 +124,7 @@ def is_backup(path: pathlib.Path) -> bool:
 
 def read_backup_file(path: pathlib.Path) -> BackupFile:
     """Reads a backup and verifies its checksums. Raises `Refused` if the file is damaged or is not a backup."""
-    if snapshot_id_of(path.name) is not None and path.is_file() and not is_backup(path):
+    if snapshot_id_of(path.name) is not None and is_file(path) and not is_backup(path):
         raise Refused(
             "This is a node's snapshot, not a backup.",
             where=str(path),

@@ -35,6 +35,7 @@ from quorate.metadata.ids import (
     ReplicaKey,
     uuid_to_text,
 )
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.metadata.records.kafka_format import KafkaBatch, decoded
 from quorate.raft.core.voters import VoterSet
 from quorate.raft.log.errors import StorageRefused
@@ -93,7 +94,7 @@ def read_kraft_directory(directory: Path) -> KraftDirectory:
     refuse_retired(directory)
     path = kraft_log.log_directory(directory)
     meta_path = kraft_log.node_directory(path) / META_PROPERTIES
-    if not meta_path.exists() or not path.is_dir():
+    if not exists(meta_path) or not is_dir(path):
         raise KraftDirectoryRefused(
             "This is not a metadata directory of an Apache Kafka controller",
             where=directory,
@@ -169,7 +170,7 @@ def make_kraft_directory(plan: KraftPlan) -> None:
         KraftDirectoryRefused: the target is not empty.
     """
     refuse_retired(plan.directory)
-    if plan.directory.exists() and occupants(os.listdir(plan.directory)):
+    if exists(plan.directory) and occupants(os.listdir(plan.directory)):
         raise KraftDirectoryRefused(
             "The directory is not empty",
             where=plan.directory,

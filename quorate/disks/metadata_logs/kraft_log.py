@@ -27,6 +27,7 @@ from quorate.metadata.ids import (
     ReplicaKey,
     uuid_from_text,
 )
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.metadata.records import Voter, kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -70,12 +71,12 @@ class KraftDamaged(StorageRefused):
 def log_directory(path: Path) -> Path:
     """The metadata partition, if the path is one of Kafka's log directories; otherwise the path."""
     partition_dir = path / PARTITION
-    return partition_dir if partition_dir.is_dir() and not is_quorate_directory(path) else path
+    return partition_dir if is_dir(partition_dir) and not is_quorate_directory(path) else path
 
 
 def is_quorate_directory(directory: Path) -> bool:
     """Returns whether meta.properties has `quorate.format`. It searches the text, so that a damaged file works too."""
-    if (directory / PARTITION).is_dir() and read_swap_mark(directory) is not None:
+    if is_dir(directory / PARTITION) and read_swap_mark(directory) is not None:
         return False
     try:
         with (directory / META_PROPERTIES).open(encoding="utf-8-sig", errors="replace") as file:
@@ -86,7 +87,7 @@ def is_quorate_directory(directory: Path) -> bool:
 
 def recognizes(path: Path) -> bool:
     """Whether Kafka wrote this file, or the files of this directory. They may be copies under another name."""
-    if not path.is_dir():
+    if not is_dir(path):
         return _begins_with_batch(path) or path.absolute().parent.name == PARTITION
     if is_quorate_directory(path):
         return False
@@ -232,7 +233,7 @@ def _segments(directory: Path) -> list[Path]:
 
 def node_directory(directory: Path) -> Path:
     """The directory of meta.properties and the lock: the parent of the partition, except in a flat copy."""
-    return directory if (directory / META_PROPERTIES).exists() else directory.resolve().parent
+    return directory if exists(directory / META_PROPERTIES) else directory.resolve().parent
 
 
 def running_on(directory: Path) -> str | None:
@@ -262,7 +263,7 @@ def read_identity(directory: Path) -> MetaProperties:
     except InvalidSettings as error:
         why = error.problems[0].why
     except KeyError as error:
-        why = f"it has no {error}" if path.exists() else "the file does not exist"
+        why = f"it has no {error}" if exists(path) else "the file does not exist"
     except ValueError as error:
         why = f"it has an invalid id: {error}"
     raise StorageRefused(
@@ -306,7 +307,7 @@ def _int32(value: object) -> int:
 
 def check_votes(directory: Path, info: DirectoryInfo) -> None:
     """Rejects a damaged quorum-state file. Kafka does start if the file is missing or older than the log."""
-    if info.election is None and (directory / QUORUM_STATE).exists():
+    if info.election is None and exists(directory / QUORUM_STATE):
         raise StorageRefused(
             f"The {QUORUM_STATE} file of this node of Apache Kafka is damaged",
             where=directory / QUORUM_STATE,

@@ -21,6 +21,7 @@ from quorate.ensemble.snapshot import load_state
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
+from quorate.metadata.path_checks import is_dir, is_file
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.steps import finish
@@ -93,7 +94,7 @@ def read_state(path: pathlib.Path, warn: Callable[[Iterable[str]], None] | None 
     if is_backup(path):
         return replay_tree(path, read_backup_file(path)).state
     files = LogFiles.at(path)
-    if (id := snapshot_id_of(path.name)) is not None and path.is_file():
+    if (id := snapshot_id_of(path.name)) is not None and is_file(path):
         tree = TreeBuilder()
         try:
             tree.load_snapshot(id, files.snapshot_batches(id))
@@ -107,7 +108,7 @@ def read_state(path: pathlib.Path, warn: Callable[[Iterable[str]], None] | None 
 
 
 def _read_member(path: pathlib.Path) -> tuple[Salvage, TreeBuilder]:
-    salvaged = salvage(path) if path.is_dir() else None
+    salvaged = salvage(path) if is_dir(path) else None
     if salvaged is None or not salvaged.is_member:
         raise Refused(
             "This is not the directory of a ZooKeeper member.",

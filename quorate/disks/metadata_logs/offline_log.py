@@ -25,6 +25,7 @@ from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.path_checks import exists, is_dir, is_file
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.raft.core.log_interface import SnapshotNotFound, StorageFailed
@@ -79,9 +80,9 @@ def _has_log(directory: pathlib.Path) -> bool:
 
 def node_directories(path: pathlib.Path) -> list[pathlib.Path]:
     """Returns the node directories inside a parent directory, such as that of `quorate dev`, with brokers last."""
-    if not path.is_dir() or _has_log(path):
+    if not is_dir(path) or _has_log(path):
         return []
-    directories = [child for child in path.iterdir() if child.is_dir() and _has_log(child)]
+    directories = [child for child in path.iterdir() if is_dir(child) and _has_log(child)]
     return sorted(
         directories,
         key=lambda directory: (directory.name.startswith("broker"), len(directory.name), directory.name),
@@ -129,7 +130,7 @@ def read_consistently[Read](directory: pathlib.Path, read: Callable[[], Read]) -
 def running_on(path: pathlib.Path) -> str | None:
     """The process that uses a directory, or a file's directory."""
     format, path = locate(path)
-    return format.running_on(path if path.is_dir() else path.parent)
+    return format.running_on(path if is_dir(path) else path.parent)
 
 
 def described(directory: pathlib.Path) -> DirectoryInfo:
@@ -150,7 +151,7 @@ def describe_member_directory(directory: pathlib.Path) -> DirectoryInfo | None:
 
 def describe_any_directory(directory: pathlib.Path) -> DirectoryInfo:
     """Describes the directory of a controller, a broker or a ZooKeeper member."""
-    if directory.is_file():
+    if is_file(directory):
         LogFiles.at(directory)  # names the commands for a backup
         raise Refused(
             "This command needs a directory.",
@@ -177,7 +178,7 @@ class LogFiles:
             Refused: there are no metadata log files.
         """
         format, path = locate(path)
-        if path.is_dir():
+        if is_dir(path):
             names = _FILES.names(path)
             segments = tuple(path / name for name in names if segment_base(name) is not None)
             snapshots = tuple(
@@ -188,7 +189,7 @@ class LogFiles:
             why = "there is neither a log segment (*.log) nor a snapshot (*.checkpoint)"
             if nodes := node_directories(path):
                 why = f"it is not a node's directory, but it contains some: {names_of(nodes)}"
-        elif not path.exists():
+        elif not exists(path):
             why = "the path does not exist"
         elif segment_base(path.name) is not None:
             return cls(path=path, format=format, segments=(path,), snapshots=())
@@ -219,18 +220,18 @@ class LogFiles:
 
     @property
     def directory(self) -> pathlib.Path:
-        return self.path if self.path.is_dir() else self.path.parent
+        return self.path if is_dir(self.path) else self.path.parent
 
     def refuse_member(self) -> None:
         """Rejects the log of a ZooKeeper member, which has no metadata image.
 
         A single file may have been copied out of its directory, so its first records are checked too.
         """
-        is_file = not self.path.is_dir()
+        is_single = not is_dir(self.path)
         with contextlib.suppress(StorageRefused):
             read_meta(_FILES, self.directory, ENSEMBLE_FORMAT)
-            raise belongs_to_ensemble("This file" if is_file else "This directory", self.path)
-        if is_file and not self.is_kafka:
+            raise belongs_to_ensemble("This file" if is_single else "This directory", self.path)
+        if is_single and not self.is_kafka:
             first = next((batch for batch in self.batches() if not batch.is_control), None)
             if first and not first.wraps_kafka_batch and isinstance(first.records()[0], OpaqueRecord):
                 raise belongs_to_ensemble("This file", self.path)

@@ -10,6 +10,7 @@ from typing import Final
 from quorate.disks.metadata_logs.log_format import Piece, UnreadableTail
 from quorate.metadata.files import File, RealFiles, read_whole
 from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.path_checks import exists
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.log_interface import StorageFailed
@@ -135,5 +136,5 @@ def describe(directory: pathlib.Path) -> DirectoryInfo:
 
 def check_votes(directory: pathlib.Path, info: DirectoryInfo) -> None:
     """Checks a controller's quorum-state file against its log. Brokers do not vote, so they are not checked."""
-    if (directory / BOOTSTRAP).exists():
+    if exists(directory / BOOTSTRAP):
         check_against_log(QuorumStateFile(_FILES, directory).read(), info.log.end.epoch, directory)

@@ -14,6 +14,7 @@ from quorate.disks.metadata_logs import set_aside
 from quorate.disks.metadata_logs.swap_steps import locked, readable_identity
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, failing_storage
+from quorate.metadata.path_checks import is_dir
 from quorate.raft.log.identity import MetaProperties, read_meta, read_swap_mark
 from quorate.raft.log.layout import LOCK, META_PROPERTIES, SETTING_ASIDE
 from quorate.raft.log.retired import HAND_BACK, RETIRED_FORMAT, RetiredDirectory, Stage, SwapMark
@@ -104,5 +105,5 @@ def set_aside_retired(directory: Path) -> Path | None:
         if retirement(directory) is None:
             return None
         names = [name for name in _FILES.names(directory) if set_aside.is_node_file(name)]
-        last = [META_PROPERTIES] * (META_PROPERTIES in names) + [LOCK] * (directory / LOCK).is_dir()
+        last = [META_PROPERTIES] * (META_PROPERTIES in names) + [LOCK] * is_dir(directory / LOCK)
         return set_aside.move_aside(_FILES, directory, [name for name in names if name not in last], last)

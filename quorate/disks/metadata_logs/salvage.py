@@ -30,6 +30,7 @@ from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -195,7 +196,7 @@ def batches_between(files: LogFiles, start: Offset, end: Offset) -> Iterator[Rec
 def _salvage(directory: pathlib.Path) -> Salvage:
     format, path = locate(directory)
     # The bound is read first, so that a running node cannot flush more than the listed files have.
-    flushed_to = format.flushed_to(path) if path.is_dir() else LOG_START.offset
+    flushed_to = format.flushed_to(path) if is_dir(path) else LOG_START.offset
     files = _list_files(directory)
     process = format.running_on(path)
     damage: dict[str, str] = {}
@@ -246,7 +247,7 @@ def _salvage(directory: pathlib.Path) -> Salvage:
 def _list_files(directory: pathlib.Path) -> LogFiles:
     """Lists the log files. Unlike `LogFiles.at`, it accepts the directory of a node that has never started."""
     format, path = locate(directory)
-    names = RealFiles().names(path) if path.is_dir() else []
+    names = RealFiles().names(path) if is_dir(path) else []
     return LogFiles(
         path=path,
         format=format,
@@ -287,14 +288,14 @@ def _read_identity(files: LogFiles, damage: dict[str, str]) -> MetaProperties | 
                 raise  # a later release wrote the directory
             damage[META_PROPERTIES] = "it does not name the format of the log"
         else:
-            damage[META_PROPERTIES] = _reason(error) if path.exists() else "it is missing"
+            damage[META_PROPERTIES] = _reason(error) if exists(path) else "it is missing"
         return None
 
 
 def _inferred_identity(files: LogFiles, snapshot: OffsetAndEpoch, voters: VoterSet) -> MetaProperties:
     """Infers a node's identity without meta.properties, from myid or a single voter. The cluster id stays unknown."""
     is_member = _has_znodes(files, snapshot)
-    is_controller = not files.is_kafka and (files.path / BOOTSTRAP).exists()
+    is_controller = not files.is_kafka and exists(files.path / BOOTSTRAP)
     node_id = UNKNOWN_NODE
     if len(voters) == 1 and (is_member or is_controller):
         node_id = voters.ids[0]

@@ -23,6 +23,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import Files, failing_storage, read_whole, replace_file
 from quorate.metadata.ids import ZERO_UUID, uuid_to_text
 from quorate.metadata.ownership import copy_access
+from quorate.metadata.path_checks import is_dir
 from quorate.raft.log import layout
 from quorate.raft.log.errors import DirectoryLocked, HalfSetAside
 from quorate.raft.log.identity import DirectoryLock, refuse_retired
@@ -60,7 +61,7 @@ def set_aside(files: Files, directory: Path) -> Path | None:
     Raises:
         Refused: the node is running, or the directory has messages. StorageFailed: an I/O error.
     """
-    if not directory.is_dir() or not _was_used(files, directory):
+    if not is_dir(directory) or not _was_used(files, directory):
         return None
     with failing_storage("Setting the files aside", directory), _lock_directory(files, directory):
         names = [name for name in files.names(directory) if is_node_file(name)]
@@ -114,7 +115,7 @@ def current_or_set_aside_log(directory: Path) -> Path:
     Raises:
         HalfSetAside: the log is split between the directory and the folder.
     """
-    if (directory / SETTING_ASIDE).is_dir() or (directory / METADATA_LOG / SETTING_ASIDE).is_dir():
+    if is_dir(directory / SETTING_ASIDE) or is_dir(directory / METADATA_LOG / SETTING_ASIDE):
         raise HalfSetAside(directory)
     for candidate in (directory, *reversed(set_aside_folders(directory))):
         if _has_records(candidate) or _has_records(candidate / METADATA_LOG):
@@ -162,7 +163,7 @@ def _has_records(directory: Path) -> bool:
 
 def _entries(directory: Path) -> Sequence[Path]:
     with failing_storage("Reading the directory", directory):
-        return list(directory.iterdir()) if directory.is_dir() else ()
+        return list(directory.iterdir()) if is_dir(directory) else ()
 
 
 def _check_has_no_partitions(directory: Path) -> None:

@@ -33,6 +33,7 @@ from quorate.metadata import ownership, system
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.metadata.ownership import Owner
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.identity import MetaProperties, is_kafka_directory, read_meta, read_swap_mark
 from quorate.raft.log.layout import (
@@ -134,7 +135,7 @@ class Swap:
     def check_target(self, meta: MetaProperties) -> None:
         """Accepts a missing or empty directory, and one that this voter has retired or left unfinished."""
         source, target = self.source.resolve(), self.target.resolve()
-        is_same = target.exists() and target.samefile(source)
+        is_same = exists(target) and target.samefile(source)
         if is_same and self.command == TAKE_OVER:
             raise self._unusable(
                 "it is the source",
@@ -153,7 +154,7 @@ class Swap:
             if mark.stage is not Stage.RETIRED and not is_own_copy:
                 raise RetiredDirectory(self.target, mark)
             return
-        names = os.listdir(target) if target.exists() else []
+        names = os.listdir(target) if exists(target) else []
         if META_PROPERTIES in names or SETTING_ASIDE in names:
             if (occupant := readable_identity(target)) is not None:
                 self._check_owner(occupant, meta)
@@ -179,7 +180,7 @@ class Swap:
     def move(self, meta: MetaProperties, end_offset: int, write: Callable[[], bytes]) -> None:
         """Runs all steps on a locked source. `write` fills the target, and returns its meta.properties."""
         owner = self.owner()
-        if not self.target.exists():
+        if not exists(self.target):
             _FILES.make_directory(self.target)
             ownership.copy_access(self.source, self.target)
             ownership.give(self.target, owner)
@@ -210,7 +211,7 @@ class Swap:
         _FILES.sync_directory(self._vote_file.parent)
         _block_lock(self.source)
         _mark(self.source, meta, attrs.evolve(mark, stage=Stage.RETIRED))
-        if (self.target / LOCK).is_dir():
+        if is_dir(self.target / LOCK):
             (self.target / LOCK).rmdir()
         _FILES.sync_directory(self.target)
         _FILES.rename(self.target / STAGED_META, self.target / META_PROPERTIES)
@@ -238,7 +239,7 @@ class Swap:
     def _remove_copy(self) -> None:
         for name in self._target_files():
             path = self.target / name
-            if path.is_dir():
+            if is_dir(path):
                 shutil.rmtree(path)
             else:
                 path.unlink()
@@ -260,7 +261,7 @@ def _mark(directory: Path, meta: MetaProperties, mark: SwapMark) -> None:
 
 
 def _block_lock(directory: Path) -> None:
-    if not (directory / LOCK).is_dir():
+    if not is_dir(directory / LOCK):
         (directory / LOCK).unlink(missing_ok=True)
         _FILES.make_directory(directory / LOCK)
 
@@ -270,7 +271,7 @@ def locked(directory: Path) -> Iterator[None]:
     """Keeps Kafka, Quorate and a second command out of a directory."""
     with contextlib.ExitStack() as stack:
         for path in (directory / LOCK, directory / _COMMAND_LOCK):
-            if path.is_dir():
+            if is_dir(path):
                 continue
             fd = ownership.open_file(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC)
             stack.callback(os.close, fd)

@@ -16,6 +16,7 @@ from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.runs import records_and_runs
+from quorate.metadata.path_checks import is_dir
 from quorate.metadata.records import AnyRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -84,7 +85,7 @@ def names_in_files(path: pathlib.Path) -> Names:
     """Searches a log's directory, newest state first. For one of its files, it begins with that file."""
     with contextlib.suppress(*_UNREADABLE):
         files = LogFiles.at(path)
-        if not files.path.is_dir():
+        if not is_dir(files.path):
             yield from names_in_batches(files.batches())
             files = LogFiles.at(files.directory)
         newest = files.snapshots[-1] if files.snapshots else LOG_START

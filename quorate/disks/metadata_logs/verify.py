@@ -26,6 +26,7 @@ from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest
+from quorate.metadata.path_checks import exists, is_file
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.errors import with_ensemble_remedies
@@ -71,9 +72,9 @@ def verify_directory(directory: pathlib.Path) -> Verified:
         Refused: a snapshot that differs from the log.
         InvariantViolated, ReplayError: inconsistent records.
     """
-    if not (directory / META_PROPERTIES).exists():
+    if not exists(directory / META_PROPERTIES):
         LogFiles.at(directory)  # reports what is missing if this is not a metadata directory
-    if directory.is_file():
+    if is_file(directory):
         raise Refused(
             "Only a whole directory can be verified.",
             where=str(directory),

@@ -24,6 +24,7 @@ from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import LOG_START, ZERO_UUID, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, METADATA_VERSION
@@ -151,7 +152,7 @@ def _finish(swap: Swap, meta: MetaProperties, mark: SwapMark, *, dry_run: bool) 
         return Swapped(meta=meta, state=None, warnings=swap.owner_warnings(swap.owner()))
     with contextlib.suppress(StorageRefused, Refused):
         successor = _identity(swap.target, is_kafka=swap.command != TAKE_OVER)
-        if successor.directory_id == meta.directory_id and not (swap.target / LOCK).is_dir():
+        if successor.directory_id == meta.directory_id and not is_dir(swap.target / LOCK):
             _FILES.sync_directory(swap.target)
             return Swapped(meta=meta, state=None, was_finished=True)
     raise RetiredDirectory(swap.source, mark)
@@ -170,14 +171,14 @@ def source_identity(swap: Swap) -> MetaProperties:
 def _identity(directory: Path, *, is_kafka: bool) -> MetaProperties:
     has_kafka_identity = is_kafka_directory(directory)
     if has_kafka_identity is None:
-        why = "it has no meta.properties" if directory.is_dir() else "there is no such directory"
+        why = "it has no meta.properties" if is_dir(directory) else "there is no such directory"
     elif has_kafka_identity != is_kafka:
         if is_kafka:
             read_meta(_FILES, directory)  # reports a damaged file
         why = f"it belongs to {'Quorate' if is_kafka else 'Apache Kafka'} already"
     elif not is_kafka:
         return read_meta(_FILES, directory)
-    elif not (directory / kraft_log.PARTITION).is_dir():
+    elif not is_dir(directory / kraft_log.PARTITION):
         why = f"it has no {kraft_log.PARTITION}"
     elif (meta := kraft_log.read_identity(directory)).directory_id == ZERO_UUID:
         why = "it has no directory.id, so Kafka 3.9 or newer has never run on it"
@@ -229,7 +230,7 @@ def _read_voter(swap: Swap, meta: MetaProperties) -> StoppedVoter:
         is_voter = meta.node_id in meta.static_voters or state.election.was_voter
     else:
         is_voter = state.voters.contains(ReplicaKey(meta.node_id, meta.directory_id))
-    if not is_voter or (swap.source / SUCCESSOR).exists():
+    if not is_voter or exists(swap.source / SUCCESSOR):
         raise Refused(
             f"This directory of node {meta.node_id} is not that of a voter.",
             where=str(swap.source),
@@ -304,7 +305,7 @@ def check_source_ids(swap: Swap, config: ControllerConfig) -> None:
 def _check_space_for_kafka(swap: Swap) -> None:
     """Refuses a target with too little space for the copy. Only a dry run needs this: a real copy would simply fail."""
     needed = read_consistently(swap.source, partial(_size_in_kafka_format, swap.source)) + _SMALL_FILES_BYTES
-    free = _FILES.free_bytes(next(path for path in (swap.target, *swap.target.parents) if path.exists()))
+    free = _FILES.free_bytes(next(path for path in (swap.target, *swap.target.parents) if exists(path)))
     if free < needed and not swap.has_partial_copy():  # its space would count as used
         raise Refused(
             "There is not enough space for the copy of the log.",

@@ -10,6 +10,7 @@ from quorate.ensemble.config.member_config import STANDALONE_ID, MemberConfig
 from quorate.ensemble.config.values import parse_is_observer, parse_member_id, parse_server
 from quorate.ensemble.settings import Server
 from quorate.metadata.ids import NodeId
+from quorate.metadata.path_checks import exists
 from quorate.network.addresses import Address, is_wildcard, parse_bind_address
 from quorate.network.security.file_names import parse_path
 from quorate.server.config import files
@@ -84,7 +85,7 @@ def read_member_id(
             return fallback
         member_id = parse_member_id(text)
     except InvalidSettings as error:
-        if len(servers) <= 1 and not path.exists():
+        if len(servers) <= 1 and not exists(path):
             return fallback
         choices = f": one of {listed_ids}" if servers else ""
         why = f"{error.problems[0].why} Write this member's id into it{choices}."

@@ -23,6 +23,7 @@ from quorate.ensemble.storage.conversion import MAX_ZXID, RECOVERING, bootstrap_
 from quorate.metadata.files import Files, copy_file, failing_storage, read_fully
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.ownership import copy_access
+from quorate.metadata.path_checks import is_dir
 from quorate.raft.core.safeguards.recovery_ids import first_epoch
 from quorate.raft.log.directory import describe_directory
 from quorate.raft.log.errors import StorageRefused
@@ -110,7 +111,7 @@ def _align_lock_queue_timeouts(state: ServerState[Any]) -> None:
 
 def source_of_recovery(directory: Path) -> Path:
     """Returns the directory that has the old log. An interrupted recovery may have left it only in its copy."""
-    return directory / RECOVERING if (directory / RECOVERING).is_dir() else directory
+    return directory / RECOVERING if is_dir(directory / RECOVERING) else directory
 
 
 def replace_log(

@@ -16,6 +16,7 @@ import attrs
 from quorate.disks.metadata_logs.backup_file import BackupHeader, check_is_new, read_backup_header
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.files import RealFiles, replace_file
+from quorate.metadata.path_checks import is_dir, is_file
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 _TIME: Final = r"\d{8}T\d{6}\.\d{3}Z"
@@ -60,7 +61,7 @@ class Rotation:
                 f"{name!r} cannot be the name of backups.",
                 remedy="use up to 100 letters, digits, dots, dashes and underscores; begin with a letter or a digit",
             )
-        if not folder.is_dir():
+        if not is_dir(folder):
             raise Refused(
                 "There is no such folder.",
                 where=str(folder),
@@ -134,6 +135,6 @@ class Rotation:
         matches = []
         for path in self._folder.iterdir():
             name_match = pattern.fullmatch(path.name)
-            if name_match and name_match[1] <= self.path.stem and path.is_file() and not path.is_symlink():
+            if name_match and name_match[1] <= self.path.stem and is_file(path) and not path.is_symlink():
                 matches.append(path)
         return sorted(matches, reverse=True)

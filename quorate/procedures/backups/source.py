@@ -25,6 +25,7 @@ from quorate.disks.metadata_logs.salvage import Salvage, cluster_unknown, salvag
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.builder import ImageBuilder
+from quorate.metadata.path_checks import exists
 from quorate.metadata.records.batch import RecordBatch
 from quorate.network.cluster_client import NoResponse
 from quorate.procedures.backups.backup import Backup, write_backup
@@ -90,8 +91,8 @@ def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState
         raise cluster_unknown(directory)
     is_voter = info.voters.contains(ReplicaKey(info.meta.node_id, info.meta.directory_id))
     is_own_majority = is_voter and len(info.voters) == 1
-    gets_uncommitted = (
-        salvaged.files.is_kafka or (directory / BOOTSTRAP).exists()
+    gets_uncommitted = salvaged.files.is_kafka or exists(
+        directory / BOOTSTRAP
     )  # all but a lightweight broker
     return ReadState(
         cluster_id=cluster_id,

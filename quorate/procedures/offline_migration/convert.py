@@ -20,6 +20,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles
 from quorate.metadata.findings import Finding
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.path_checks import exists
 from quorate.procedures.backups.backup import backup_bytes, read_backup
 from quorate.procedures.offline_migration import controller_config, conversion, server_properties
 from quorate.procedures.offline_migration.claims import Claim, claim_in
@@ -82,7 +83,7 @@ def converted(
         output.manifest, output.image
     )
     path = directory / MANIFEST_FILE
-    stored = read_manifest(path) if path.exists() else manifest
+    stored = read_manifest(path) if exists(path) else manifest
     if claim_in(tree) not in (None, Claim(content_digest(manifest))):
         raise Refused(
             "Another conversion has claimed the cluster.",
@@ -94,7 +95,7 @@ def converted(
         )
     if stored != manifest:
         raise _occupied(path)
-    if (path := directory / BACKUP_FILE).exists() and path.read_bytes() != backup:
+    if exists(path := directory / BACKUP_FILE) and path.read_bytes() != backup:
         raise _occupied(path)
     result = Converted(issues=output.issues, manifest=manifest, backup=backup)
     files = _controller_files(manifest, output.of_controllers, directory, metadata_dir, result.suffix)
@@ -106,7 +107,7 @@ def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) 
     edited = []
     for name, content in files.items():
         path = directory / name
-        if path.exists() and not server_properties.is_unedited(path.read_bytes(), "convert"):
+        if exists(path) and not server_properties.is_unedited(path.read_bytes(), "convert"):
             edited.append(path)
             continue
         _write_secret(directory / (name + _PENDING), content)
@@ -131,7 +132,7 @@ def _previous_result(
     partition, so no log has those ids.
     """
     claim = claim_in(tree)
-    if claim is None or not all((directory / name).exists() for name in (MANIFEST_FILE, BACKUP_FILE)):
+    if claim is None or not all(exists(directory / name) for name in (MANIFEST_FILE, BACKUP_FILE)):
         return None
     block = tree.get(paths.PRODUCER_IDS)
     if block is None or block.stat.mzxid < tree[paths.CONTROLLER].stat.czxid:

@@ -39,6 +39,7 @@ from quorate.disks.kafka_disks.source_release import (
     possible_releases,
 )
 from quorate.metadata.findings import Finding
+from quorate.metadata.path_checks import exists
 from quorate.procedures.offline_migration import host_files, server_properties
 from quorate.procedures.offline_migration.broker_rules import oldest_possible_release
 from quorate.procedures.offline_migration.claims import Claim
@@ -141,7 +142,7 @@ def _decide(broker: Broker, requested_release: Release | None, progress: Progres
     )
     path = log_dirs.kraft_config_path(broker.config)
     path = next((pathlib.Path(journal.kraft_config) for journal in journals.values()), path)
-    has_config = bool(journals) and path.exists()
+    has_config = bool(journals) and exists(path)
     release = requested_release or oldest_possible_release(broker.settings, broker.cluster_id)
     blockers = list(_other_directories(broker, path)) if has_config else []
     blockers += () if requested_release is None else _config_blockers(broker, requested_release)
@@ -343,7 +344,7 @@ def _withdraw_config(reversal: Reversal) -> None:
         host_files.remove(str(path))
     else:
         os.rename(path, reversal.kept_config)
-    if path.parent.exists():
+    if exists(path.parent):
         host_files.flush(str(path.parent))
 
 

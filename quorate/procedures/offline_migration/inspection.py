@@ -19,6 +19,7 @@ from quorate.disks.kafka_disks.inventory import (
 )
 from quorate.disks.kafka_disks.log_dirs import Broker, Progress
 from quorate.metadata.findings import Finding
+from quorate.metadata.path_checks import is_file
 from quorate.procedures.offline_migration.formats import BrokerPlan, Manifest
 from quorate.server.config.settings import InvalidSettings
 
@@ -89,7 +90,7 @@ def local_brokers(manifest: Manifest, host: str) -> Iterator[Broker]:
 def _planned(plan: BrokerPlan) -> Broker | None:
     config = pathlib.Path(plan.server_properties)
     with contextlib.suppress(OSError, ValueError, Blocked, InvalidSettings):
-        if config.is_file():
+        if is_file(config):
             return log_dirs.read_broker(config, log_dirs.read_settings(config))
     return None
 

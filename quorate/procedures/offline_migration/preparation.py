@@ -33,6 +33,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.findings import Finding
 from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.image.configs import BROKER
+from quorate.metadata.path_checks import exists
 from quorate.procedures.backups.backup import read_backup
 from quorate.procedures.offline_migration import host_files, server_properties
 from quorate.procedures.offline_migration.broker_rules import ambiguity_message
@@ -173,7 +174,7 @@ def _decide(
     statements = config_files.read_statements(broker.config)
     old = _old_config(broker, plan, manifest, choices, passwords)
     new = server_properties.rewrite(str(broker.config), statements, old, broker.id, manifest, choices)
-    existing = path.read_bytes() if path.exists() else None
+    existing = path.read_bytes() if exists(path) else None
     is_edited = existing is not None and not server_properties.is_unedited(existing)
     blockers += [
         *new.blockers,

@@ -29,6 +29,7 @@ from quorate.disks.kafka_disks.segments import Unreadable
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.findings import Finding
+from quorate.metadata.path_checks import is_file
 from quorate.raft.log.layout import snapshot_id_of
 from quorate.server.config.settings import InvalidSettings
 
@@ -208,6 +209,6 @@ def check_local_inventories_current(inventories: Sequence[Inventory], progress: 
 def _local_directories(inventory: Inventory) -> tuple[LogDir, ...]:
     config = pathlib.Path(inventory.server_properties)
     with contextlib.suppress(OSError, ValueError, Blocked, InvalidSettings):
-        if inventory.host == socket.gethostname() and config.is_file():
+        if inventory.host == socket.gethostname() and is_file(config):
             return _read_broker(config).directories
     return ()

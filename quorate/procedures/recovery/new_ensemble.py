@@ -25,6 +25,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import NodeId
 from quorate.metadata.ownership import copy_access
+from quorate.metadata.path_checks import exists, is_file
 from quorate.procedures.backups.tree_backup import TreeBackup
 from quorate.procedures.recovery.live_voter_check import check_live_members
 from quorate.procedures.recovery.new_quorum import SourceChanged
@@ -147,7 +148,7 @@ def recover_member(
             raise Refused("--into names the source.", where=str(into), remedy="leave out --into")
         with failing_storage("Creating the directory", target):
             myid = directory / MYID
-            copies = {MYID: myid.read_bytes()} if myid.is_file() else {}
+            copies = {MYID: myid.read_bytes()} if is_file(myid) else {}
             _FILES.make_directory(target)
             _check_target(target, member_id)
             copy_access(directory, target)
@@ -160,7 +161,7 @@ def recover_member(
 
 def _check_target(target: pathlib.Path, member_id: NodeId) -> None:
     """Accepts an empty directory, or an unfinished one of the same member."""
-    if (target / META_PROPERTIES).exists():
+    if exists(target / META_PROPERTIES):
         raise AlreadyFormatted(
             "The directory is not empty",
             where=target,

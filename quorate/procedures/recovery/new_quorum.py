@@ -24,6 +24,7 @@ from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.ownership import copy_access
+from quorate.metadata.path_checks import exists, is_dir, is_file
 from quorate.metadata.records import (
     QuorumRecoveryRecord,
     VotersRecord,
@@ -63,7 +64,7 @@ def exchange(directory: Path, recovered: Path, aside: Path, files: Files | None 
         AlreadyFormatted: `aside` exists. StorageFailed: renaming failed.
     """
     files = files or RealFiles()
-    if aside.exists():
+    if exists(aside):
         raise occupied(aside, "it exists")
     with failing_storage("Renaming the directories", directory):
         files.rename(directory, aside)
@@ -79,7 +80,7 @@ def undo_interrupted_exchange(directory: Path) -> None:
     prefix = f"{home}.recovered-"
     for recovered in glob.glob(f"{glob.escape(prefix)}*"):
         aside = Path(f"{home}.before-{recovered.removeprefix(prefix)}")
-        if aside.is_dir():
+        if is_dir(aside):
             with failing_storage("Renaming the directory", aside):
                 files.rename(aside, home)
                 files.sync_directory(home.parent)
@@ -134,7 +135,7 @@ def copy_access_of_files(source: Path, target: Path) -> None:
     )
     for name in files.names(target):
         model = name if name in source_names else like_log
-        if model is not None and (target / name).is_file():
+        if model is not None and is_file(target / name):
             copy_access(source / model, target / name)
 
 

@@ -22,6 +22,7 @@ from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, random_uuid, uuid_to_text
 from quorate.metadata.ownership import copy_access
+from quorate.metadata.path_checks import is_dir
 from quorate.metadata.records import QuorumRecoveryRecord, Voter, VotersRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.procedures.recovery.attempts import RECOVER, RESTORE
@@ -137,7 +138,7 @@ def checked_voter(
             )
     elif is_retired_quorate_directory(target := into or voter.directory):
         return voter
-    elif target.is_dir() and not is_unfinished(RealFiles(), target):
+    elif is_dir(target) and not is_unfinished(RealFiles(), target):
         refuse_retired(target)
         if into is None and is_quorate_directory(target):
             raise AlreadyFormatted(
@@ -168,7 +169,7 @@ def recover(
     home = voter.directory.resolve() if voter.directory.is_symlink() else voter.directory
     replaces = voter.has_old_directory and into is None
     target = home.with_name(f"{home.name}.recovered-{name}") if replaces else (into or home).absolute()
-    is_prepared_for_a_user = target.is_dir() and target.stat().st_uid != 0
+    is_prepared_for_a_user = is_dir(target) and target.stat().st_uid != 0
     copies_access = voter.has_old_directory and not is_prepared_for_a_user
     with _lock_if_unchanged(choice.chosen):
         retired_files = set_aside_retired(target)

@@ -37,6 +37,7 @@ from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, OffsetAndEpoch, ReplicaKey, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.path_checks import exists, is_dir, is_file
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.reporting import Warn, ignore
@@ -357,9 +358,9 @@ def holds_a_recovery(directory: pathlib.Path) -> bool:
 
 
 def _read_source(path: pathlib.Path) -> RecoverySource:
-    if path.is_file():
+    if is_file(path):
         return _read_backup(path)
-    if path.is_dir():
+    if is_dir(path):
         set_aside.current_or_set_aside_log(path)  # it refuses a log that is only half moved
     if is_unfinished(RealFiles(), path):
         problem = StorageRefused(
@@ -396,7 +397,7 @@ def _read_backup(path: pathlib.Path) -> RecoverySource:
 
 
 def _read_directory(directory: pathlib.Path) -> RecoverySource:
-    candidate = RecoverySource(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
+    candidate = RecoverySource(directory=directory, is_controller=exists(directory / BOOTSTRAP))
     try:
         read_meta(RealFiles(), candidate.source, ENSEMBLE_FORMAT)
         candidate = attrs.evolve(candidate, is_controller=True, is_member=True)
@@ -416,7 +417,7 @@ def _read_directory(directory: pathlib.Path) -> RecoverySource:
 
 
 def _check_kafka_directory_has_log(directory: pathlib.Path) -> StorageRefused | None:
-    names = RealFiles().names(directory) if directory.is_dir() else []
+    names = RealFiles().names(directory) if is_dir(directory) else []
     if META_PROPERTIES not in names or kraft_log.PARTITION in names or QUORUM_STATE in names:
         return None
     if kraft_log.is_quorate_directory(directory):
@@ -452,7 +453,7 @@ def missing_path_warnings(sources: Sequence[RecoverySource]) -> list[str]:
     return [
         f"{source.directory} does not exist. If that is a typing error, the newest log may have been left out"
         for source in sources
-        if not source.directory.exists()
+        if not exists(source.directory)
     ]
 
 

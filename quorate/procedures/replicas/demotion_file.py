@@ -12,6 +12,7 @@ from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.bounded_json import read_json
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import USER_FILES, replace_file
+from quorate.metadata.path_checks import exists, is_file
 from quorate.procedures.replicas.demotion_plan import Demotions, SavedOrder
 
 _VERSION: Final = 1
@@ -31,7 +32,7 @@ class DemotionFile:
             Refused: the file is unreadable, or belongs to another cluster.
         """
         try:
-            if self.path.exists() and not self.path.is_file():
+            if exists(self.path) and not is_file(self.path):
                 raise self._unusable("it is not a regular file")
             return self._parse(read_json(self.path))
         except FileNotFoundError:

@@ -23,6 +23,7 @@ from quorate.metadata import system
 from quorate.metadata.bounded_json import read_json
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.files import USER_FILES, replace_file
+from quorate.metadata.path_checks import is_dir
 from quorate.procedures.replicas.goals import Drain, Goal
 from quorate.procedures.replicas.limits import PlanLimits
 from quorate.procedures.replicas.view import Move
@@ -312,7 +313,7 @@ def _parse_limits(document: Any) -> PlanLimits:
 @contextlib.contextmanager
 def locked(path: pathlib.Path) -> Iterator[None]:
     """Holds the lock of a state file. The lock is a separate file, because each save replaces the state file."""
-    if path.is_dir():
+    if is_dir(path):
         raise Refused(
             "The state file is a directory.", where=str(path), remedy="name a file with --state-file"
         )

@@ -18,6 +18,7 @@ import attrs
 
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.configs.placeholders import has_placeholder
+from quorate.metadata.path_checks import is_file
 from quorate.server.config.files import credential_warnings, read_secrets, read_text
 from quorate.server.config.settings import InvalidSettings, RawSettings, Reader, SettingProblem, Text
 
@@ -153,7 +154,7 @@ def store_password_reader(
 
 def _can_reread(text: Text) -> bool:
     """Whether the value came from regular files. A pipe can be read only once."""
-    return bool(text.files) and all(file.is_file() for file in text.files)
+    return bool(text.files) and all(is_file(file) for file in text.files)
 
 
 def _resolve_all(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:

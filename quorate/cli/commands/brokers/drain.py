@@ -22,6 +22,7 @@ from quorate.cli.terminal.options import YesOption
 from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.image.guardrails import GuardrailKind
+from quorate.metadata.path_checks import exists
 from quorate.network.addresses import Address
 from quorate.procedures.replicas import disks
 from quorate.procedures.replicas.checks import partition_names, unmark_command
@@ -87,7 +88,7 @@ async def drain(
             if cordons[broker]
         )
         return
-    if not command.path.exists():
+    if not exists(command.path):
         await require_known_brokers(session, brokers, drained)
     if cordon:
         await _require_cordons(session, [broker for broker in drained if broker not in cordons])
@@ -103,7 +104,7 @@ async def drain(
         await command.show_plan()
         _refuse_hidden(await read_hidden_replicas(session, drained))
     else:
-        if not command.path.exists():  # a resumed drain has a batch to finish and a throttle to remove
+        if not exists(command.path):  # a resumed drain has a batch to finish and a throttle to remove
             await _require_visible_replicas(command, drained)
         state, completed = await command.move(yes=yes, once_confirmed=keep_empty)
         await _show_result(command, state, completed)

@@ -31,6 +31,7 @@ from quorate.metadata.command_errors import Unhealthy
 from quorate.metadata.files import RealFiles
 from quorate.metadata.findings import Category
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.path_checks import is_dir
 from quorate.raft.log.identity import read_meta
 from quorate.zookeeper.kafka_znodes import paths
 from quorate.zookeeper.kafka_znodes.formats import ZnodeFormatError
@@ -148,7 +149,7 @@ async def _read_log(printer: Printer, common: dict[str, Any]) -> tuple[MetadataI
 
 def _cluster_of(directory: pathlib.Path) -> str | None:
     """Returns the directory's cluster id, or None if the path is a single file."""
-    return read_meta(RealFiles(), directory).cluster_id if directory.is_dir() else None
+    return read_meta(RealFiles(), directory).cluster_id if is_dir(directory) else None
 
 
 def _phase(choice: PhaseChoice, tree: Tree) -> Phase:

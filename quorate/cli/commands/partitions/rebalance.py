@@ -7,6 +7,7 @@ from quorate.cli.terminal.move_options import MoveOptions, PlanOnly
 from quorate.cli.terminal.move_steps import MoveCommand
 from quorate.cli.terminal.options import YesOption
 from quorate.cli.terminal.topic_names import TopicsOption, literal_names
+from quorate.metadata.path_checks import exists
 from quorate.procedures.replicas.goals import Rebalance
 
 
@@ -35,7 +36,7 @@ async def rebalance_topics(
         subject={},
     )
     # A topic that was deleted during the move must not keep the throttle from being removed.
-    if topics is not None and not command.path.exists():
+    if topics is not None and not exists(command.path):
         await require_topics(session, topics)
     if topics is None and not options.cancel:
         session.printer.warn(await hidden_topic_warnings(session))

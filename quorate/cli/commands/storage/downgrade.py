@@ -26,6 +26,7 @@ from quorate.disks.metadata_logs.offline_log import (
 )
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.isr_conditions import parse_min_isr
+from quorate.metadata.path_checks import is_dir
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.server.config.node import NodeConfig
 
@@ -49,7 +50,7 @@ def downgrade_storage(
     target = _target(release)
     if is_backup(path):
         describe_any_directory(path)  # refuses it
-    config = None if path.is_dir() else load_either(path)
+    config = None if is_dir(path) else load_either(path)
     directory = path if config is None else config.metadata_log_dir
     refuse_kafka_directory(directory)
     printer.warn(_check_min_isr(directory, described(directory), config))

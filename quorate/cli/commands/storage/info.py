@@ -17,6 +17,7 @@ from quorate.disks.metadata_logs.offline_log import describe_any_directory, is_k
 from quorate.metadata.command_errors import Unhealthy, WrongUsage
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.path_checks import is_dir
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.layout import META_PROPERTIES, occupants
 from quorate.server.config.files import read
@@ -43,7 +44,7 @@ def storage_info(
     With CONFIG, it also runs the checks of the node's start, except those that need its ports or other nodes.
     Run it as the node's user, and with the node's environment variables. It changes no file.
     """
-    raw = None if path.is_dir() or is_backup(path) else read(path)
+    raw = None if is_dir(path) or is_backup(path) else read(path)
     directory = path if raw is None else _configured_directory(raw)
     if raw is not None and not (directory and os.path.isdir(directory) and is_kafka_log(directory)):
         _show_node(printer, path, raw, directory and directory.absolute(), check=check)

@@ -25,6 +25,7 @@ from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
+from quorate.metadata.path_checks import exists
 from quorate.procedures.recovery.joining import find_recovered_quorum, join
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.directory import describe_directory
@@ -222,7 +223,7 @@ def _reject_sole_recovered_voter(node: _Node) -> None:
         meta = info.meta
         is_recovered = meta.recovery_id is not None or is_successor(meta.cluster_id)
         is_alone = len(info.voters) == 1 and info.voters.contains(ReplicaKey(meta.node_id, meta.directory_id))
-        if is_recovered and is_alone and not (node.directory / SUCCESSOR).exists():
+        if is_recovered and is_alone and not exists(node.directory / SUCCESSOR):
             raise Refused(
                 "This node is the only voter of a recovered quorum.",
                 where=str(node.directory),

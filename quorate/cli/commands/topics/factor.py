@@ -9,6 +9,7 @@ from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.move_options import MoveOptions
 from quorate.cli.terminal.move_steps import MoveCommand
+from quorate.metadata.path_checks import exists
 from quorate.procedures.replicas.goals import Factor
 
 _LONGEST_NAME: Final = 200
@@ -39,7 +40,7 @@ async def change_factor(
         },
     )
     # A topic that was deleted during the move must not keep the throttle from being removed.
-    if not if_exists and not command.path.exists():
+    if not if_exists and not exists(command.path):
         await require_topics(session, topics)
     replicas = f"has {plural(factor, 'replica')} of each partition"
     results = [f"Topic {topic} {replicas if topic in present else 'does not exist'}." for topic in topics]

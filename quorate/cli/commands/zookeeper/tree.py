@@ -36,6 +36,7 @@ from quorate.disks.metadata_logs.member_log import read_state
 from quorate.ensemble.storage.log_trace import traced_directory
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.files import RealFiles, replace_file
+from quorate.metadata.path_checks import exists, is_file
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.zookeeper.acls import OPEN, Acl
 from quorate.zookeeper.client.connect_settings import authenticates
@@ -171,7 +172,7 @@ def reading_command[**P](function: Callable[Concatenate[Reading, P], Awaitable[N
 
 
 def _stored_tree(printer: Printer, path: pathlib.Path) -> StoredTree:
-    if not (path / META_PROPERTIES).exists() and (logs := traced_directory(RealFiles(), path)):
+    if not exists(path / META_PROPERTIES) and (logs := traced_directory(RealFiles(), path)):
         announce(f"note: the member of {path} has its log in {printable(str(logs))}")
         path = logs
     with printer.progress("Reading the log"):
@@ -444,7 +445,7 @@ def _write(file: pathlib.Path, contents: Dump) -> None:
     """Writes the dump under a temporary name and renames it, so that the file is always complete."""
     data = "".join(line + "\n" for line in dump_lines(contents)).encode()
     data = gzip.compress(data, mtime=0) if file.suffix == ".gz" else data
-    if file.exists() and not file.is_file():
+    if exists(file) and not is_file(file):
         file.write_bytes(data)  # a pipe or a device stays what it is
     else:
         replace_file(RealFiles(), file.resolve(), data)

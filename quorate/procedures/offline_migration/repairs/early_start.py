@@ -27,6 +27,7 @@ from quorate.disks.kafka_disks.meta_properties import META
 from quorate.disks.kafka_disks.segments import Unreadable
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.findings import Finding
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.procedures.offline_migration import host_files
 from quorate.procedures.offline_migration.formats import BrokerPlan, Manifest
 from quorate.procedures.offline_migration.preparation import raised_start_offsets
@@ -209,8 +210,8 @@ def _obstacles(repair: BrokerRepair, request: RepairRequest) -> Iterator[Finding
         yield host_blocker(code="ambiguous-stray", path=path, message=message, remedy=remedy)
     for directory in repair.broker.directories if repair.has_run else ():
         aside = pathlib.Path(request.aside_of(directory.path))
-        existing = next(path for path in (aside, *aside.parents) if path.exists())
-        if not existing.is_dir() or not os.access(existing, os.W_OK):
+        existing = next(path for path in (aside, *aside.parents) if exists(path))
+        if not is_dir(existing) or not os.access(existing, os.W_OK):
             message = "this folder for the replaced replicas cannot be written"
             yield host_blocker(
                 code="owner", path=str(aside), message=message, remedy="name another with --aside"

@@ -14,6 +14,7 @@ from typing import Final
 
 from quorate.disks.kafka_disks.checked_files import content_digest
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.procedures.offline_migration.formats import (
     Manifest,
     RepairReport,
@@ -38,7 +39,7 @@ class Exchange:
         self.reports: dict[int, RepairReport] = {}
         for broker in manifest.brokers:
             path = self._broker_folder(broker.id) / _REPORT
-            if not path.exists():
+            if not exists(path):
                 continue
             self.reports[broker.id] = read_repair_report(path)
             if self.reports[broker.id].manifest != self._digest:
@@ -60,7 +61,7 @@ class Exchange:
             if holding.name not in report.supplies:
                 continue
             path = self._broker_folder(id) / holding.name
-            if path.is_dir() and _sizes(path) == report.supplies[holding.name]:
+            if is_dir(path) and _sizes(path) == report.supplies[holding.name]:
                 log = read_log(str(path), holding.expected, recovery_point=0)
                 if log.old_end == holding.expected.end_offset:
                     return log
@@ -79,9 +80,9 @@ class Exchange:
         requested = {name for report in others for name in report.lacks}
         supplied = {name for report in others for name in report.supplies}
         earlier = self.reports[broker_id].supplies if broker_id in self.reports else {}
-        supplies = {name: sizes for name, sizes in earlier.items() if (broker_folder / name).exists()}
+        supplies = {name: sizes for name, sizes in earlier.items() if exists(broker_folder / name)}
         for name in sorted(requested.intersection(sources).difference(supplied, supplies)):
-            if not (broker_folder / name).exists():
+            if not exists(broker_folder / name):
                 copy_log(sources[name], str(broker_folder / name), broker_folder.stat())
             supplies[name] = _sizes(broker_folder / name)
         report = RepairReport(manifest=self._digest, lacks=tuple(sorted(lacks)), supplies=supplies)

@@ -39,6 +39,7 @@ from quorate.disks.kafka_disks import log_dirs
 from quorate.disks.kafka_disks.inventory import Inventory, read_inventory
 from quorate.metadata.command_errors import WrongUsage, option_value
 from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.path_checks import is_file
 from quorate.network.addresses import parse_server
 from quorate.procedures.offline_migration import controller_config
 from quorate.procedures.offline_migration.brokers_zookeeper import secrets_of
@@ -211,7 +212,7 @@ def _read_broker_configs(
     ]
     for path in filter(None, (zookeeper_config, *local)):
         with contextlib.suppress(InvalidSettings):  # it need not be a broker's, or readable by this user
-            files |= {path: log_dirs.read_settings(path)} if path.is_file() else {}
+            files |= {path: log_dirs.read_settings(path)} if is_file(path) else {}
     return files
 
 

@@ -23,6 +23,7 @@ from quorate.disks.metadata_logs.salvage import salvage
 from quorate.metadata.command_errors import Fault, Refused
 from quorate.metadata.explained import error_text
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.path_checks import exists, is_dir
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
 from quorate.procedures.backups.backup import Backup
@@ -132,8 +133,8 @@ def _local_images(
     for controller in manifest.controllers:
         config = folder / controller_config.file_name(controller)
         try:
-            path = log_dirs.read_settings(config).get("metadata.log.dir") if config.exists() else None
-            if path and (directory := pathlib.Path(path)).is_dir():
+            path = log_dirs.read_settings(config).get("metadata.log.dir") if exists(config) else None
+            if path and is_dir(directory := pathlib.Path(path)):
                 salvaged = salvage(directory)
                 if salvaged.info.meta.cluster_id == manifest.cluster_id:
                     yield directory, salvaged.built().image()

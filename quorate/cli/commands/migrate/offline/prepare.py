@@ -26,6 +26,7 @@ from quorate.cli.terminal.zookeeper_option import ZooKeeperOption
 from quorate.disks.kafka_disks.checked_files import content_digest
 from quorate.disks.kafka_disks.effective import Configs
 from quorate.metadata.command_errors import WrongUsage
+from quorate.metadata.path_checks import exists
 from quorate.procedures.offline_migration.brokers_zookeeper import BrokersZooKeeper, secrets_of
 from quorate.procedures.offline_migration.formats import BACKUP_FILE, Manifest, read_manifest
 from quorate.procedures.offline_migration.preparation import (
@@ -84,7 +85,7 @@ def prepare(
     tree = ensemble.ask(failure_message, read_claim)
     if tree is not None and zookeeper:  # the copy of a file may name the original's ZooKeeper
         require_claim(tree, loaded_manifest)
-    if backup is None and (beside := manifest.with_name(BACKUP_FILE)).exists():
+    if backup is None and exists(beside := manifest.with_name(BACKUP_FILE)):
         backup = beside
     passwords = functools.partial(_passwords, config, ensemble, loaded_manifest, backup)
     preparation = prepare_broker(
