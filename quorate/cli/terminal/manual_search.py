@@ -148,8 +148,8 @@ class Index:
             for key in group:
                 self.synonyms.setdefault(key, []).extend(group)
         self.optional_parts = [
-            (stems(words), [number for number, entry in enumerate(all_entries) if _is_in(pattern, entry)])
-            for words, pattern in _OPTIONAL_PARTS.items()
+            (stems(names), [number for number, entry in enumerate(all_entries) if _is_in(pattern, entry)])
+            for names, pattern in _OPTIONAL_PARTS.items()
         ]
 
     def search(self, query: str) -> list[Entry]:
