@@ -68,6 +68,8 @@ _SEARCHES: Final = {
     "authentication": "/security.html",
     "throughput": "benchmarks.html",
     "split-brain": "concepts.html#split-brain",
+    "who deleted a topic": "audit-log.html#audit-log",
+    "upgrade metadata.version": "operations.html#upgrade-metadata",
     "There is no metadata directory yet": "troubleshooting.html.row=There",
     "Coordinator.election": "python-api.html.*#quorate.Coordinator.election",
 }

@@ -113,6 +113,6 @@ def test_the_commands_of_the_page_bring_back_an_acl_and_a_retention(tmp_path):
 
         terminal = Terminal("operator", tmp_path, stack)
         names = {"broker-1:9092": cluster.bootstrap, "09:45": began, "09:55": intact}
-        for step in steps_of("undo.md", "Undo a change"):
+        for step in steps_of("undo.md", "Undo a change: restore ACLs, configs or quotas"):
             terminal.follow(step.replace(names)._replace(shown=_TIME.sub("…", step.shown)))
         wait_until(lambda: state() == before, "the ACL and the retention are back")

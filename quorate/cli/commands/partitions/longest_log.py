@@ -39,7 +39,7 @@ async def elect_longest_logs(
     yes: bool,
 ) -> None:
     """Compares the logs, elects, and prints both. If no partitions are given, it covers all leaderless ones."""
-    remedy = "see docs/leaders.md#partitions-that-stay-offline"
+    remedy = "see docs/leaders.md#if-the-command-skips-a-partition"
     await confirm_and_elect(
         session,
         session,
