@@ -16,7 +16,7 @@ from tests.deploy.site import WITHIN_S, wait_for_site
 _EXIT: Final = re.compile(r"<exit (\d+)>\n")
 _VARYING: Final = re.compile(r"([\w-]{22}|\d+)")
 """Cluster ids and numbers."""
-_STEP: Final = re.compile(r"^    \$ (.*)\n((?:\n*    (?!\$ ).*\n)*)", re.MULTILINE)
+_STEP: Final = re.compile(r"^    \$ ((?:.*\\\n)*.*)\n((?:\n*    (?!\$ ).*\n)*)", re.MULTILINE)
 _QUESTION: Final = "[y/N]:"
 
 

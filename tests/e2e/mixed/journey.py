@@ -17,7 +17,7 @@ from tests.e2e.mixed.traffic import Traffic
 from tests.e2e.mixed.writes import Writes
 from tests.rigs.nodes import Kind, Node
 
-_MOVE_ATTEMPTS: Final = 10
+MOVE_ATTEMPTS: Final = 10
 """On a busy machine, another voter can win."""
 _FREQUENT_SNAPSHOTS: Final = {"metadata.log.max.record.bytes.between.snapshots": "8192"}
 """Every new directory then begins with a snapshot of the leader, whichever kind that is."""
@@ -51,7 +51,7 @@ class Journey:
 
     async def move_leader(self, target: Node) -> int:
         """Repeats `quorum move-leader` until it succeeds, and returns the number of attempts."""
-        for attempt in range(1, _MOVE_ATTEMPTS + 1):
+        for attempt in range(1, MOVE_ATTEMPTS + 1):
             ran = await manual.move_leader(self.cluster, target)
             if ran.code == 0:
                 assert await self.cluster.leader() is target

@@ -1,8 +1,14 @@
-"""The procedures of docs/mixed-quorum.md and docs/standby.md, command by command."""
+"""The manual's procedures for a mixed quorum, for any voter, as building blocks of tests with faults.
 
+The commands of a take-over and a hand-back come from the trial's page. test_trial.py runs that page as a whole.
+"""
+
+import shlex
+from collections.abc import Mapping
 from typing import Final
 
 from quorate.metadata.ids import uuid_to_text
+from tests.deploy.terminal import steps_of
 from tests.e2e.mixed.cluster import STANDBY_ID, MixedCluster
 from tests.rigs.cluster import JOINING
 from tests.rigs.commands import Ran
@@ -14,6 +20,13 @@ _TIMEOUT: Final = ("--timeout", f"{WITHIN_S:g}")
 def reach(cluster: MixedCluster) -> tuple[str, ...]:
     """Returns the options with which Quorate's commands reach the controllers."""
     return "--bootstrap", cluster.bootstrap_controllers, *cluster.login_options, *_TIMEOUT
+
+
+def _in_trial(command: str, names: Mapping[str, object]) -> list[list[str]]:
+    """Returns the arguments of each use of a command in the trial, with these names replaced."""
+    steps = steps_of("mixed-quorum.md", "Try Quorate on one controller")
+    lines = [step.replace(names).command for step in steps if step.command.startswith(f"quorate {command} ")]
+    return [shlex.split(line.replace("\\\n", ""))[1:] for line in lines]
 
 
 async def attach_standby(cluster: MixedCluster) -> Node:
@@ -82,12 +95,18 @@ async def swap(cluster: MixedCluster, old: Node, *, crashes: bool = False) -> No
     """
     former = [node for node in cluster.all_nodes if node.id == old.id and node.kind is not old.kind]
     new = former[-1] if former else await configured_from(cluster, old)
-    if old.kind is Kind.KAFKA:
-        command = ("storage", "take-over", old.files.data, "--config", new.files.config)
-    else:
-        options = () if cluster.is_static else ("--config", old.files.config)
-        command = ("storage", "hand-back", old.files.data, "--into", new.files.data, *options)
-        await cluster.quorate(*command, "--dry-run")
+    kafka, ours = (old, new) if old.kind is Kind.KAFKA else (new, old)
+    names = {
+        "/data/kafka-quorate-3": ours.files.data,
+        "/data/kafka": kafka.files.data,
+        "quorate.properties": ours.files.config,
+        # The other voters may run Quorate by now.
+        "--kafka-config controller-1.properties": "",
+        "--kafka-config controller-2.properties": "",
+    }
+    *dry_runs, command = _in_trial("storage take-over" if old is kafka else "storage hand-back", names)
+    for dry_run in dry_runs:
+        await cluster.quorate(*dry_run)
     await (old.crash() if crashes else old.stop())
     await cluster.quorate(*command)
     cluster.nodes[new.id] = new
