@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 _FIXTURES: Final = "quorate-fixtures"
 
 
-def pytest_configure(config: Config) -> None:
+def pytest_configure(config: "Config") -> None:  # noqa: UP037  pluggy 1.6 evaluates it
     """The pytest hook that registers the fixtures `quorate_cluster` and `quorate_ensemble`.
 
     Each test gets a new `LocalCluster` or `LocalEnsemble`. `@pytest.mark.quorate(...)` takes the arguments of

@@ -1,5 +1,6 @@
 """How pytest finds the plugin, and what the plugin costs a project that does not use it."""
 
+import inspect
 import os
 import pathlib
 import subprocess
@@ -7,6 +8,8 @@ import sys
 import tomllib
 
 import pytest
+
+from quorate.testing import pytest_configure
 
 PROJECT = tomllib.loads((pathlib.Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
 NAMED = 'pytest_plugins = ["quorate.testing"]\n'
@@ -73,3 +76,8 @@ def test_the_fixture_fails_with_one_sentence_on_another_system(tmp_path):
 
     assert code == 1
     assert "\nQuorate runs on Linux and macOS, not on freebsd14: " in output
+
+
+def test_the_annotations_of_the_hook_can_be_evaluated():
+    """pluggy 1.6 does that, and an error would stop every run of pytest in the environment."""
+    assert list(inspect.signature(pytest_configure).parameters) == ["config"]
