@@ -41,7 +41,7 @@ client.create("/greeting", b"hello")
 
 @pytest.fixture(scope="module")
 def image(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    for program in ("buildah", "mmdebstrap", "docker-compose", "nsenter"):
+    for program in ("buildah", "mmdebstrap", "micromamba", "docker-compose", "nsenter"):
         needs(program)
     if os.geteuid() != 0:
         skip("building and running the image needs root")
