@@ -5,7 +5,7 @@ it returns as the only voter of an empty quorum with the cluster's id, and would
 sees. So a sole voter queries its other bootstrap servers before it serves, and repeats that while it is alone.
 
 The real quorum may have no leader, and its log does not grow meanwhile. So if the other quorum lists a former
-directory of this node, the older log wins.
+directory of this node, the older log wins. Otherwise a quorum with several voters, a leader and a longer log wins.
 """
 
 import contextlib
