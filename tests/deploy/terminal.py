@@ -16,7 +16,7 @@ from tests.deploy.site import WITHIN_S, wait_for_site
 _EXIT: Final = re.compile(r"<exit (\d+)>\n")
 _VARYING: Final = re.compile(r"([\w-]{22}|\d+)")
 """Cluster ids and numbers."""
-_STEP: Final = re.compile(r"^    \$ ((?:.*\\\n)*.*)\n((?:\n*    (?!\$ ).*\n)*)", re.MULTILINE)
+_STEP: Final = re.compile(r"^( {4,})\$ ((?:.*\\\n)*.*)\n((?:\n*\1(?!\$ ).*\n)*)", re.MULTILINE)
 _QUESTION: Final = "[y/N]:"
 
 
@@ -37,7 +37,7 @@ def steps_of(page: str, heading: str) -> list[Step]:
     text = (ROOT / "docs" / page).read_text()
     (level,) = re.findall(rf"^(#+) {re.escape(heading)}$", text, re.MULTILINE)
     section = re.split(rf"\n#{{1,{len(level)}}} ", text.partition(f"{level} {heading}\n")[2])[0]
-    return [Step(*step) for step in _STEP.findall(section)]
+    return [Step(command, shown) for _, command, shown in _STEP.findall(section)]
 
 
 def shows(output: str, shown: str) -> bool:

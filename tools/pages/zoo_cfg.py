@@ -74,7 +74,12 @@ def _of_stores(suffix: str) -> str:
 SECTIONS: Final[Mapping[str, tuple[Row, ...]]] = {
     "Members": (
         Row("dataDir", "the directory with `myid` and the member's data; required"),
-        Row("dataLogDir", "holds the log **and** the snapshots", "dataDir"),
+        Row(
+            "dataLogDir",
+            "holds the log **and** the snapshots. To change it, stop the member, and move everything except `myid`"
+            " and the marker file `quorate-log-directory`, by which a member notices that its log is missing",
+            "dataDir",
+        ),
         Row(
             "server.N",
             "`HOST:PORT:PORT[:observer][;[CLIENT_HOST:]CLIENT_PORT]`. Members use only the first port, the quorum"
@@ -84,7 +89,8 @@ SECTIONS: Final[Mapping[str, tuple[Row, ...]]] = {
         Row("peerType", "`participant` or `observer`; it must agree with the member's server line"),
         Row(
             "standaloneEnabled",
-            "with a single server line, the server is standalone and has no quorum port. `false` opens that port",
+            "with at most one server line, the server is standalone: it has no quorum port, and `myid` may be missing"
+            " or `-1`. `false` opens the port of a single server line",
             "`true`",
         ),
         Row("quorumListenOnAllIPs", "the quorum port listens on all addresses", "`false`"),
@@ -120,7 +126,7 @@ SECTIONS: Final[Mapping[str, tuple[Row, ...]]] = {
         _own("quorate.snapshot.after.bytes", "log between snapshots"),
         _own("quorate.retention.bytes", "log and snapshots to keep"),
         _own("quorate.segment.bytes", "size of one log file"),
-        _own("quorate.free.space.floor.bytes", "[reserved space](ensemble.md#a-full-disk)"),
+        _own("quorate.free.space.floor.bytes", "[reserved space](troubleshooting.md#full-disk)"),
         _own("quorate.tree.max.bytes", "largest size of the tree; the leader's value applies"),
         _own("quorate.watches.max.bytes", "memory for a member's watches"),
         _own("quorate.watches.connection.max.bytes", "memory for a connection's watches"),
@@ -129,12 +135,12 @@ SECTIONS: Final[Mapping[str, tuple[Row, ...]]] = {
     "Monitoring": (
         Row(
             "4lw.commands.whitelist",
-            "`*`, or some of the [four letter words](ensemble.md#four-letter-words)",
+            "`*`, or some of the [four letter words](ensemble-reference.md#four-letter-words)",
             "only srvr",
         ),
         Row(
             "admin.enableServer",
-            "opens the [AdminServer](ensemble.md#the-adminserver)",
+            "opens the [AdminServer](ensemble-reference.md#the-adminserver)",
             "on if its port is set",
         ),
         Row("admin.serverPort", "the AdminServer's port", "`8080`"),

@@ -45,6 +45,10 @@ class Coordinator:
     exit. It reconnects automatically and replaces an expired session. Threads and tasks may share it. A forked process
     needs its own `Coordinator` and inherits no locks. Processes patched by gevent or eventlet are rejected.
 
+    It does not switch ensembles while its original one serves at any configured address. If some addresses are
+    unavailable, it waits 15 s before it switches to a recovered ensemble, and at least a minute before it gives up on
+    servers that were reset. `state` then becomes "failed", and waiting calls raise `Rejected`.
+
     Args:
         hosts: `HOST:PORT,HOST:PORT`, optionally followed by a chroot such as `/my-app`.
         session_timeout: How many seconds a crashed holder keeps its locks. The default is 18. The ensemble may grant a
@@ -155,6 +159,11 @@ class Coordinator:
         The call waits for the holders for at most `close_timeout`, and not at all if waiting would block a holder.
         Closing then continues in the background. Any thread may call this method, and may call it repeatedly.
 
+        At the interpreter's exit, a daemon thread that works for longer dies with the process, and its lock is released
+        when the session expires. The same applies to shielded work on an abandoned or crashed event loop. A non-daemon
+        thread keeps the program and its election running, unless the main thread has crashed. A `multiprocessing` child
+        must close its own `Coordinator`.
+
         Args:
             wait: If false, start closing and return immediately. Use this in a signal handler, because the interrupted
                 code may hold a mutex that a lock holder needs.
@@ -175,13 +184,21 @@ class Coordinator:
     ) -> Lock:
         """Returns a context manager that acquires and holds the lock at `path`.
 
+        A missing path and its missing parents are created with access for the identities that have the create
+        permission on the nearest existing ancestor. Copying digest identities requires ADMIN on that ancestor. Without
+        ADMIN, other digest users are omitted, and a warning is logged.
+
+        After 2³¹ contenders on one path the sequence numbers overflow, and kazoo grants the lock twice. Quorate's locks
+        are not affected. To reset the numbers, delete the path while it has no children.
+
         Args:
             path: The lock's znode, such as `/locks/report`, of at most 4,096 bytes. It is created if it is missing.
             name: The holder's name as other clients see it, of at most 4,096 bytes. The default is `HOST:PID`.
             timeout: How many seconds to wait for the lock; 0 tries once. The default is to wait indefinitely, even
                 while the ensemble is down or full.
-            container: Create a missing path as a container znode, which the ensemble deletes when it is unused. Do not
-                share such a path with kazoo's lock, which fails if its path disappears.
+            container: Create a missing path as a container znode, which the ensemble (ZooKeeper 3.5 or later) deletes
+                within about a minute of its last use. Do not share such a path with kazoo's lock, which fails if its
+                path disappears.
 
         Raises:
             InvalidArgument: An argument is invalid. `Lock` lists the errors of acquiring the lock.

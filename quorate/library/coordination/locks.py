@@ -78,6 +78,8 @@ class Election:
     rejoins the queue. Leaving the loop resigns. The loop ends when the election or its `Coordinator` is
     closed. The body of an `async for` loop must begin with `async with tenure`.
 
+    If you call `iter()` and `next()` yourself, keep a reference to the iterator, or the tenure ends.
+
     Raises:
         Rejected: Authentication failed, or a permission is missing.
         Closed: The `Coordinator` is not open when the loop begins.

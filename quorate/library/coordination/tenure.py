@@ -48,6 +48,9 @@ class Tenure:
     In an election, use the tenure in a `with` or `async with` block. A loss of leadership then ends only that block,
     without an error, and the loop rejoins the queue. The end of the block gives up the leadership.
 
+    Avoid slow work before the block, because the tenure may expire meanwhile. Under asyncio, the cancellation of an
+    async block repeats every second until the block exits.
+
     Raises:
         LockLost: The tenure had already ended when its block was entered.
         RuntimeError: The tenure is entered twice, or comes from `async for` and is used without `async with`.
@@ -103,6 +106,18 @@ class Tenure:
 
         While `work` runs, the lock is not released and its async block does not exit, whichever task awaits this call.
         With `asyncio.shield`, the work could overlap with the next holder.
+
+        Follow these rules:
+
+        - Pass a coroutine. Work that is already running is tracked only from the moment that this call is awaited.
+        - Put a timeout outside this call. A timeout inside would abandon a thread, and the tenure does not track tasks
+          or threads that the coroutine leaves running.
+        - If a cleanup needs the lock, shield all of it in one call, or use a `TaskGroup`. After the block has exited, a
+          task that is handling an exception may still run one cleanup, even if the lock is gone.
+
+        When `asyncio.run` shuts down, it does not cancel `work` or the tasks that `work` started. If the event loop has
+        a custom task factory, those tasks are not protected, so shield each of them separately:
+        `gather(tenure.shield(a), tenure.shield(b))`.
 
         Args:
             work: The awaitable that must not be interrupted.

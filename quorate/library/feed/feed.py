@@ -32,6 +32,18 @@ class Feed:
     and ends when the feed is closed. An open feed reconnects automatically through outages of any length. A wait that
     is cancelled or times out loses no update. After Ctrl-C, resume from the last stored position.
 
+    The feed polls the leader ten times per second, and twice per second after 5 s without a change. If there is no
+    leader, or if authentication starts failing, it logs a warning to the `quorate` logger at most once a minute.
+
+    It buffers only the next update and one fetch response of at most 8 MB. While it loads the view of a "compacted"
+    update, the previous view also stays in memory. Resuming can take minutes if the position is older than the leader's
+    newest snapshot, because the feed must then replay the retained log.
+
+    A feed stays with its original cluster (or the cluster in its `position`) as long as any known node of that cluster
+    responds. Otherwise it switches to a different cluster that it finds at the `bootstrap` addresses: after 3 s if that
+    cluster responds at all of them, or after 30 s if some do not respond. If the original cluster returns at a
+    bootstrap address, the feed switches back.
+
     Args:
         bootstrap: `HOST:PORT,HOST:PORT` of controllers or brokers. A broker only names the active controller, so the
             controller listener must be reachable in either case. Later the feed also tries the last known voters.

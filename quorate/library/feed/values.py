@@ -90,6 +90,9 @@ class Acl:
 class View:
     """An immutable snapshot of a cluster's metadata at one offset of the metadata log.
 
+    Views share unchanged data and create values on access, so keeping several views costs little more memory than
+    keeping one, unless you copy their values. A reference to a `Topic` or `Update` keeps its entire view in memory.
+
     Views can be kept and shared among threads, but not pickled. The mappings create their values on access.
 
     Example::

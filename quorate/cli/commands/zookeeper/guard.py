@@ -9,6 +9,10 @@ stopped. The command stays in that group, as under flock(1): the terminal and th
     guard ─▶ holder    lines: the command's pid; STARTED; EXITED or ENDED; DONE
 
 All descendants are ended before the guard exits with the command's code.
+
+The command inherits the holder's environment and signal actions, with two exceptions that Python causes: SIGPIPE and
+SIGXFSZ are reset to their default actions, and on macOS `LC_CTYPE=C` is removed. Descendants are terminated in other
+process groups and sessions too, such as a job that `timeout` has started.
 """
 
 import contextlib
