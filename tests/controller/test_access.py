@@ -71,7 +71,9 @@ class Controller:
         if type(request) not in HANDLERS:
             return sent.response, sent.frames[0], None
         (pending,) = backend.submitted
-        context = self.state.context(permits=pending.permits, api_version=pending.api_version)
+        context = self.state.context(
+            principal=principal, permits=pending.permits, api_version=pending.api_version
+        )
         result = decided(context, pending.request)
         sent.call.respond(result.response)
         return result.response, sent.frames[0], result

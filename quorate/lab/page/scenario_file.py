@@ -30,9 +30,8 @@ def load_scenario(path: pathlib.Path) -> Lesson:
             with contextlib.suppress(InvariantViolated):  # a finding, which the page shows
                 step.play()
     except Exception as error:
-        lines = [
-            frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(path)
-        ]
+        frames = traceback.walk_tb(error.__traceback__)
+        lines = [line for frame, line in frames if frame.f_code.co_filename == str(path)]
         raise WrongUsage(
             "The scenario cannot be run.",
             where=f"{path}, line {lines[-1]}" if lines else str(path),
