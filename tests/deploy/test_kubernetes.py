@@ -341,7 +341,8 @@ def test_the_notes_name_recovery_before_they_say_how_to_bootstrap(namespace):
 
 def test_the_manuals_check_before_an_upgrade_gets_the_volumes_and_variables_of_the_node(plane):
     section = (ROOT / "docs/kubernetes.md").read_text().partition("\n## Upgrade\n")[2]
-    lines = section.split("\n\n")[1].splitlines()[1:]
+    (block,) = [block for block in section.split("\n\n") if "kubectl debug" in block]
+    lines = block.splitlines()[1:]
     script = (
         "\n".join(lines).replace("--attach", "").replace("kubectl", 'kubectl "$0"')
     )  # $0 is the namespace
