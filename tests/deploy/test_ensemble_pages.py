@@ -65,15 +65,20 @@ def _check_serves(hosts: Hosts, host: int) -> None:
     hosts.follow(host, [_repeated(Step(f"quorate zookeeper ls /locks --zookeeper zk{host}:2181", "backup"))])
 
 
+def _wait_for_three_voters(hosts: Hosts) -> None:
+    (status,) = steps_of("ensemble.md", "3. Check the ensemble")
+    three_voters = f"{status.command} | grep -cE '(leader|voter) +in sync' | grep -x 3"
+    hosts.follow(1, [_repeated(Step(three_voters, ""))])
+
+
 @pytest.fixture
 def hosts(tmp_path: pathlib.Path) -> Iterator[Hosts]:
     """A running ensemble, after the steps of the first start."""
     with contextlib.ExitStack() as stack:
         hosts = Hosts(tmp_path, stack)
         hosts.start(1, 2, 3)
-        (status,) = steps_of("ensemble.md", "3. Check the ensemble")
-        three_voters = f"{status.command} | grep -cE '(leader|voter) +in sync' | grep -x 3"
-        hosts.follow(1, [_repeated(Step(three_voters, "")), status])
+        _wait_for_three_voters(hosts)
+        hosts.follow(1, steps_of("ensemble.md", "3. Check the ensemble"))
         yield hosts
 
 
@@ -99,12 +104,12 @@ def test_a_member_is_inspected_reset_replaced_and_removed(hosts: Hosts) -> None:
     ls, dump, verify = steps_of("ensemble.md", "Inspect a member's files")
     hosts.follow(1, [ls._replace(shown="locks"), dump._replace(shown="CREATE path=/locks/backup"), verify])
 
-    set_aside, wait = steps_of("ensemble.md", "Reset a member")
+    (set_aside,) = steps_of("ensemble.md", "Reset a member")
     hosts.stop(3)
     hosts.follow(3, [set_aside])
     hosts.start(3)
     _check_serves(hosts, 3)
-    hosts.follow(3, [wait])
+    _wait_for_three_voters(hosts)
 
     hosts.stop(3)
     hosts.configure(4, member_id=3)

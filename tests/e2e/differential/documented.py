@@ -52,7 +52,7 @@ BOOKKEEPING: Final = {
 }
 """The differences that the manual only summarizes, because they change no leader, replica set or response.
 
-"The feature" is `eligible.leader.replicas.version`.
+They can decide a later election. "The feature" is `eligible.leader.replicas.version`.
 """
 
 
