@@ -28,8 +28,13 @@ JAVA_SYSTEMS: Final = {
         "org.apache.flink:flink-streaming-java:1.20.3",
         "org.slf4j:slf4j-simple:1.7.36",
     ),
-    "Hadoop": ("org.apache.hadoop:hadoop-common:3.4.1",),
-    "HBase": ("org.apache.hbase:hbase-server:2.6.4-hadoop3", "org.slf4j:slf4j-simple:1.7.36"),
+    "Hadoop": ("org.apache.hadoop:hadoop-common:3.4.3",),
+    "HBase": (
+        "org.apache.hbase:hbase-server:2.6.4-hadoop3",
+        "org.apache.hadoop:hadoop-common:3.4.3",  # HBase's own choice cannot find its user on Java 25
+        "org.apache.hadoop:hadoop-auth:3.4.3",
+        "org.slf4j:slf4j-simple:1.7.36",
+    ),
     "Helix": ("org.apache.helix:helix-core:1.4.3",),
     "Pulsar": ("org.apache.pulsar:pulsar-metadata:4.0.7", "org.slf4j:slf4j-simple:2.0.20"),
     "SolrNodes": ("org.apache.solr:solr-test-framework:9.10.1",),
