@@ -10,7 +10,6 @@ import enum
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import islice
 from typing import Any, Final
 
 import attrs
@@ -24,7 +23,7 @@ _MAX_STYLED_ROWS: Final = 1_000
 """A longer result is plain text in a terminal too, because rich needs about a millisecond for each row."""
 _ROWS_PER_TABLE: Final = 3
 """Styling a table costs as much as this many further rows."""
-_JSON_TOKENS_PER_WRITE: Final = 10_000
+_CHARACTERS_PER_WRITE: Final = 65_536
 
 
 class OutputFormat(enum.StrEnum):
@@ -49,9 +48,9 @@ class Printer:
         """Prints the whole result: the JSON document, or the parts in order."""
         self.printed = True
         if self.form is OutputFormat.JSON:
-            tokens = json.JSONEncoder(indent=2).iterencode(_with_targets(document))
-            while text := "".join(islice(tokens, _JSON_TOKENS_PER_WRITE)):
-                sys.stdout.write(text)
+            text = json.dumps(_with_targets(document), indent=2)
+            for start in range(0, len(text), _CHARACTERS_PER_WRITE):  # a write copies its text
+                sys.stdout.write(text[start : start + _CHARACTERS_PER_WRITE])
             sys.stdout.write("\n")
         else:
             _print_parts(parts)
