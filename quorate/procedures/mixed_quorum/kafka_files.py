@@ -34,12 +34,14 @@ from quorate.network.addresses import (
     parse_server,
     servers_of_voters,
 )
+from quorate.network.security.jaas import FILE_KEY
 from quorate.network.security.settings import listener_prefix
 from quorate.procedures.mixed_quorum.jmx_agent import monitoring_settings
 from quorate.procedures.mixed_quorum.new_directory import choose_directory
 from quorate.raft.log.layout import QUORUM_STATE
 from quorate.server.config import providers
-from quorate.server.config.files import read_as_kafka
+from quorate.server.config.files import read, read_as_kafka
+from quorate.server.config.jaas_file import jaas_path
 from quorate.server.config.settings import InvalidSettings, RawSettings, Text
 from quorate.server.config.unused_keys import REMOVED_KEYS
 
@@ -224,9 +226,7 @@ def write_from(
     overrides = _identity_settings(kafka, path, location)
     overrides |= _equivalent_keys(kafka)
     replaces_node = location.node_id in (None, kafka.node_id)
-    monitoring, monitoring_warnings = monitoring_settings(
-        os.environ, kafka.written, replaces_node=replaces_node, moves=bool(location.addresses)
-    )
+    monitoring, monitoring_warnings = _monitoring(kafka.written, kafka, location)
     overrides |= monitoring
     if accepted:
         overrides[ACCEPTED] = ",".join(accepted)
@@ -263,6 +263,39 @@ def write_from(
         directory=pathlib.Path(overrides[_DIRECTORY]),
         monitoring_warnings=monitoring_warnings,
         lacks_host=not location.addresses and any(map(_lacks_host, _advertised(kafka, location))),
+    )
+
+
+def check_kept_file(kafka: KafkaFile, path: pathlib.Path, location: ControllerLocation) -> None:
+    """Checks that an existing file has the settings that `write_from` would now take from Kafka's JVM flags.
+
+    A file that was written without those flags passes every other check in this shell. The controller's service lacks
+    the flags, and would fail only after the Kafka controller has stopped.
+
+    Raises:
+        Refused: the file lacks such a setting.
+    """
+    raw = read(path)
+    values = {key: text.value for key, text in raw.texts.items()}
+    settings, _ = _monitoring(values, kafka, location)
+    jaas_file = jaas_path(None, os.environ)
+    if jaas_file and any(entry.section for entry in _examine(raw).reader.login_entries.values()):
+        settings[FILE_KEY] = os.path.abspath(jaas_file)
+    if missing := [f"{key}={value}" for key, value in settings.items() if key not in values]:
+        raise Refused(
+            "The controller's file lacks settings that KAFKA_OPTS has.",
+            where=str(path),
+            why="it exists already, and --write-from never changes a file",
+            remedy=printable(f"delete it, or add {' and '.join(missing)} to it. Then repeat this command"),
+        )
+
+
+def _monitoring(
+    configured: Mapping[str, str], kafka: KafkaFile, location: ControllerLocation
+) -> tuple[dict[str, str], list[str]]:
+    replaces_node = location.node_id in (None, kafka.node_id)
+    return monitoring_settings(
+        os.environ, configured, replaces_node=replaces_node, moves=bool(location.addresses)
     )
 
 

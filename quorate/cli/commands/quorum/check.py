@@ -31,6 +31,7 @@ from quorate.procedures.mixed_quorum.kafka_files import (
     ControllerLocation,
     KafkaFile,
     WrittenFile,
+    check_kept_file,
     read_kafka_file,
     write_from,
 )
@@ -127,6 +128,7 @@ def check_controller(
         is_take_over = node_id in (None, kafka_files[-1].node_id) and not write_only
         owner = kafka_files[-1].owner() if is_take_over else None
         if os.path.isfile(config) and not config.samefile(source):
+            check_kept_file(kafka_files[-1], config, location)
             lines = _kept_lines(
                 config, owner, has_options=location != ControllerLocation(), accepted=accept or ()
             )
