@@ -289,8 +289,9 @@ def _plugin(who: str, difference: Difference, handover: Handover) -> Incompatibi
 
 def _hidden(names: Sequence[str], handover: Handover) -> Incompatibility:
     remedies = {
-        Handover.MIXED_QUORUM: "give each controller's file to `quorate quorum check-controller` with --kafka-config, "
-        "on a host that has its truststores and secrets. Compare a JAAS file of the JVM by hand",
+        Handover.MIXED_QUORUM: "if the controllers use JAAS files, compare those by hand. For other settings, give "
+        "each controller's file to `quorate quorum check-controller` with --kafka-config, on a host that has its "
+        "truststores and secrets",
         Handover.IMPORT: "compare them by hand before you start the controller",
         Handover.MIGRATION: "run `quorate migrate plan` with --server-properties and --controller-config",
     }

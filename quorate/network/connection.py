@@ -230,7 +230,7 @@ async def negotiate(
             FailureKind.NOT_KAFKA,
             f"{address} does not speak the Kafka protocol",
             why=str(error),
-            remedy="Check the port, and whether that listener requires TLS",
+            remedy="Check the port. If that listener requires TLS, a command needs --command-config",
         ) from None
     except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
         await trio.aclose_forcefully(stream)
