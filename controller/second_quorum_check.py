@@ -6,6 +6,8 @@ sees. So a sole voter queries its other bootstrap servers before it serves, and 
 
 The real quorum may have no leader, and its log does not grow meanwhile. So if the other quorum lists a former
 directory of this node, the older log wins. Otherwise a quorum with several voters, a leader and a longer log wins.
+
+This check never stops a quorum that was created by `storage recover` or `storage restore`.
 """
 
 import contextlib

@@ -3,7 +3,7 @@ could create one with an outdated voter list or a configured cluster id (pure).
 
 When all controllers lose their disks, they cannot tell that from a first start, and bootstrap a new quorum. The only
 sign is that the old brokers keep fetching with the old cluster id. A misconfigured broker of another cluster does the
-same, so this causes a warning and nothing else.
+same, so this causes a warning and nothing else. The warning lasts until the quorum has brokers and is a day old.
 """
 
 from collections.abc import Iterator

@@ -13,6 +13,9 @@ the response to its own request. So only the leader is known to have every ackno
 - A leader that is *lost* leaves the former members to lead at once.
 
 `former_isr` protects a partition until its followers are back, also against a leader that returns with a shorter log.
+
+Until the followers have rejoined, there is no automatic unclean election, and a graceful shutdown of the leader waits
+for up to 60 s. If the leader crashes or is unregistered in that time, the operator must confirm the next one.
 """
 
 import uuid

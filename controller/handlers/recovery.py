@@ -18,6 +18,9 @@ brokers' own logs.
 
 Every voter must restore the same bytes, so the command only records the highest values that it knows. The first active
 controller chooses the new ones by its clock. That also tells two restores of one backup apart.
+
+Epochs have 32 bits, so the clock uses them up in 2089. Without inventories, no counter is raised for a new cluster id,
+for a backup from an offline migration, or during a live migration.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -6,6 +6,8 @@ the last copy of an acknowledged record. It stops if it can tell (`safeguards.re
 not heard of the commit, or if the leader has deleted that part of its log. So it always saves what it removes.
 
 Each copy is a folder `.discarded/<log end offset>-<epoch>` that the offline tools can read. The node never reads it.
+
+A node that cannot write a copy warns and continues.
 """
 
 import contextlib

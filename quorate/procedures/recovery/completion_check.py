@@ -1,5 +1,9 @@
 """Runs `quorum check-recovery` (shell). It reads the recovered quorum's metadata, probes the old voters, asks the
 brokers for their partition offsets, and collects the problems and warnings. It changes nothing.
+
+After an export to Kafka controllers, the check knows neither the losses that the operator confirmed nor the old voters.
+Each node has 3 s to respond. `--timeout` limits the whole command, and gives each node a fifth of that time (at most
+8 s with `--wait`).
 """
 
 from collections import defaultdict

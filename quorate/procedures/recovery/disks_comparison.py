@@ -2,6 +2,16 @@
 
 The disks decide which topics and partitions exist, where their replicas are, and which of them may lead. Afterwards no
 partition has a leader, and all inspected brokers are fenced. The first broker of an ISR that returns is elected.
+
+- If replicas differ, those with the newest log form the ISR, and Kafka truncates the others.
+- A partition whose replicas are on other brokers is assigned to those. An unfinished reassignment ends, and keeps all
+  replicas that exist.
+- A topic or partition that the copy lacks is added, even if it was deleted while a broker was down. Unless it is
+  internal, such a topic gets unlimited retention and no compaction.
+- If the disks have another id for a topic's name, that id wins. If they have two, `--topic-id` must choose.
+- A topic or partition that is on no disk starts empty.
+- If retention would remove messages within a day, or compaction would, the topic gets an unlimited `retention.ms`,
+  `retention.bytes` or `min.compaction.lag.ms`, unless the brokers' metadata logs show that the copy is current.
 """
 
 import uuid

@@ -1,6 +1,8 @@
 """Records, fences or unregisters the absent and lost brokers of a recovery, and reports on them (pure).
 
 An absent broker is unreachable but may return with its data. A lost broker's disks are permanently gone.
+
+If the source is outdated, an absent broker also becomes a replica of every new or moved partition.
 """
 
 import uuid

@@ -16,6 +16,9 @@ Committed records are never truncated, so the rules cannot affect a voter with a
 never heard that W took part: B and W then have exactly the state of a quorum in which W starts late. A
 then keeps x when it returns (`reverted_log`, `log.discarded`).
 
+Nor does it help if the whole directory was replaced by an older copy, if the candidate, the voter or every leader so
+far runs Kafka, or if release 0.1.0 created the quorum. With only two voters, W may catch up with a deposed leader.
+
 Writes: `election`.
 """
 
