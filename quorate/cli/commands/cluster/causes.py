@@ -1,4 +1,16 @@
-"""Traces unhealthy partitions and stuck moves to their causes, and has the remedy for each cause."""
+"""Traces unhealthy partitions and stuck moves to their causes, and has the remedy for each cause.
+
+For a running broker that is out of sync, the evidence is its log ends, and the metadata lag in its heartbeats:
+
+- It is stalled if that lag has reached 10 s, because a write that hangs blocks metadata updates too.
+- Its leader is cut off if the broker applies metadata and copies from other leaders, but not from this one.
+- It cannot fetch if it applies metadata, but copies from no leader.
+- It is catching up if its log ends advance.
+- The cause is undecided if the other leaders get no messages, or the lag is unknown.
+
+The restart of a leader that is cut off is suggested only if writes have stopped, and each of its partitions has another
+in-sync or eligible replica that responds.
+"""
 
 import enum
 from collections import Counter, defaultdict
