@@ -3,6 +3,10 @@ because its own configuration or network may be at fault (pure).
 
 Comparing settings cannot reveal a wrong password, a missing CA or a firewall rule. Such a mistake looks like an
 unresponsive broker, and only another leader can tell the two apart. Denied requests do not count as contact.
+
+If a running broker has never reached the new leader, the leader does not fence it, but declines the leadership for two
+session timeouts, once per broker epoch. If no broker reaches it, and their ports do not refuse connections, it declines
+the leadership for an hour, unless the next leader fences those brokers too.
 """
 
 from collections.abc import Collection, Mapping

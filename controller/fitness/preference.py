@@ -2,6 +2,13 @@
 
 A voter declines leadership if its configuration conflicts with the other voters' (`drift`), or if brokers cannot reach
 it (`lockouts`). Beside Kafka voters, other incompatibilities count too (`mixed.peer_watch`).
+
+A Kafka controller is preferred to a Quorate controller, and otherwise a majority that agrees to the rest. Stopped
+voters count with their last known settings. Without such a majority, a strictly more restrictive voter is preferred.
+
+If a drifted voter wins an election, it waits 2 s for a preferred voter to fetch, and 10 s for it to catch up. Failing
+that, it becomes active, and hands over later. If the log contains ACLs, a voter without an authorizer never becomes
+active once it has seen another voter with one.
 """
 
 from collections.abc import Iterator

@@ -2,6 +2,9 @@
 
 Any received byte is progress. Sent bytes count only while an upload is still under way: the kernel of a frozen process,
 or a proxy that has lost its backend, acknowledges complete requests for ever.
+
+When a request times out, Kafka closes the connection, and its other requests fail. Here the connection is replaced only
+if no data has moved, and the other requests keep their timeouts.
 """
 
 import contextlib

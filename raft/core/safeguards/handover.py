@@ -12,6 +12,15 @@ A *move* is a handover that an operator requests. It is one attempt, which neith
 has no such request, so under a Kafka leader the target itself stands for election. It skips the pre-vote, which the
 followers of a live leader would reject. That is an ordinary election, so only its success depends on timing.
 
+These conditions count against a voter, the most serious first: it declines the leadership; one of its flushes was
+overdue in the last minute (unless it is the leader); it is still replaying its log; its disk is below the free-space
+floor; it is not a preferred voter. Repeated handovers to one voter back off from 10 s to 5 minutes, unless the leader
+lacks the authorizer, locks brokers out, or has a full or stalled disk.
+
+The request for a move expires after five seconds. If the target loses its election against a Kafka leader, no voter
+leads for an election timeout. That can happen under a busy leader with `controller.quorum.append.linger.ms=0`, whose
+next batch can overtake the election.
+
 Writes: `disk_low`, `fitness`, `flush_overdue`, `handover`, `role`, `short_of_space`.
 """
 
