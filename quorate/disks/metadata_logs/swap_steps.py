@@ -13,6 +13,9 @@ C is started on its old directory, which lacks x, and elects B.
 A node reads meta.properties long before it takes the lock, and quorum-state after. So until step 4, a process that
 was starting may have used the source since a crash, and a repeated command copies it again. From step 4 on, the
 command only commits the copy that it has made.
+
+When root runs it, `hand-back` gives its files to the owner of the retired `quorum-state`, or else to the owner of the
+`--into` directory.
 """
 
 import contextlib

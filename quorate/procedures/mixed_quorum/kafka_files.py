@@ -1,4 +1,7 @@
-"""Reads an Apache Kafka controller's configuration, and derives a Quorate controller's configuration from it."""
+"""Reads an Apache Kafka controller's configuration, and derives a Quorate controller's configuration from it.
+
+If Kafka has a JAAS file, a `sasl.jaas.config` that Kafka ignores is never used in its place.
+"""
 
 import contextlib
 import os
