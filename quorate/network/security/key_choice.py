@@ -1,6 +1,9 @@
 """Chooses among the keys of a keystore, and ranks them as Java's default key manager does (pure).
 
 Python's TLS has one key for all peers, while Java chooses in each handshake. So `make_context` needs an alias.
+
+A client has one key, and so has a listener with its outgoing connections. A running node rejects a renewal that makes
+the choice ambiguous.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

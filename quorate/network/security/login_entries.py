@@ -1,4 +1,9 @@
-"""Selects the JAAS entry of a listener or a client, and rejects settings from which Kafka would select another one."""
+"""Selects the JAAS entry of a listener or a client, and rejects settings from which Kafka would select another one.
+
+Kafka ignores a node's `sasl.jaas.config` without `listener.name.NAME.MECHANISM.` before it. Quorate uses such a key if
+it is the only source. If the JAAS file is missing, or its section has another entry, the configuration is refused. So
+is a section with two usernames, of which Kafka would send either.
+"""
 
 import re
 from typing import Final

@@ -3,6 +3,9 @@ issuer with its client credentials. Of a token, it reads only the expiry time.
 
 An issuer or a broker may echo a secret in any encoding. So errors never quote them: they give only the HTTP status
 and the standard error codes.
+
+Network errors and the statuses 408, 429 and 5xx are retried within the command's timeout. A token is renewed by the
+earlier of `expires_in` and its claim `exp`.
 """
 
 import base64

@@ -5,6 +5,9 @@ one that times out keeps its slot until it returns, and its decisions are discar
 
 No principal gets all threads, or more of the queue than it leaves free. If the queue has no room for a call, or the
 authorizer fails, the whole call is rejected with a retriable error.
+
+One principal can occupy six of the eight threads. The forwarded requests of super users can still wait in a broker's
+queue, unless they connect directly to a controller.
 """
 
 import contextvars

@@ -6,6 +6,9 @@ contacts it: for each authentication it reads its keytab, and records the ticket
 
 Unless the server's principal is configured, a client requests a ticket for the service `zookeeper` on the server's
 host.
+
+A listener accepts its principal's keys under any key version number. If the KDC rejects a key, a process does not send
+it again until the keytab changes, or for five minutes.
 """
 
 import contextlib

@@ -1,4 +1,8 @@
-"""Selects a client's credentials and a server's realm as Kafka does, and rejects ambiguous settings (shell)."""
+"""Selects a client's credentials and a server's realm as Kafka does, and rejects ambiguous settings (shell).
+
+If `[domain_realm]` maps a host that has a principal in the default realm, the settings are refused. Without a ticket,
+the client looks up the full name of an IP address or of a short host name.
+"""
 
 import contextlib
 import os
