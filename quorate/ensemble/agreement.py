@@ -11,6 +11,9 @@ Two of them could give one lock to two clients. So `Rivals` lets at most one of 
     predecessor   an ensemble that this one has replaced in that way
     rival         another ensemble at a listed address that is no successor, and may be serving clients
     stand down    to serve no clients, because a successor exists or has not been ruled out yet
+
+At startup, a member asks every listed server whether its ensemble has been replaced. So a host that drops packets
+delays the start by `quorate.fetch.timeout.ms` plus half a second.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping

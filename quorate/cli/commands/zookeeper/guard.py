@@ -13,6 +13,10 @@ All descendants are ended before the guard exits with the command's code.
 The command inherits the holder's environment and signal actions, with two exceptions that Python causes: SIGPIPE and
 SIGXFSZ are reset to their default actions, and on macOS `LC_CTYPE=C` is removed. Descendants are terminated in other
 process groups and sessions too, such as a job that `timeout` has started.
+
+The holder checks its lock twelve times per session timeout. Its checks also stop when it is suspended (Ctrl-Z).
+Background processes get no time to finish if the command was killed by a signal. If the guard itself is killed, the
+holder sends SIGKILL at once, before it releases the lock.
 """
 
 import contextlib
