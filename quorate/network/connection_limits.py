@@ -12,6 +12,9 @@ from that address, except that a peer never evicts another peer.
 
 Peers cannot lock out an operator: a few clients (`reserved_for_clients`) have room above the limit, and no peer
 evicts them.
+
+The reserve is 64 clients, or fewer under a very low limit, and `max.connections.per.ip` has none. A peer makes room by
+closing the connection that has been idle longest.
 """
 
 import enum

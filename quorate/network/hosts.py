@@ -4,6 +4,8 @@ One name may stand for all controllers, or for several routes to one of them. An
 has responded, because a paused process or the wrong node also accepts connections. Attempts overlap, as in RFC
 8305, so that an unresponsive address does not use up the timeout. If an address fails, or its node cannot serve the
 caller, later connections of this process try it last.
+
+The attempts begin at most 250 ms apart.
 """
 
 import math

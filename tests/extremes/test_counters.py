@@ -7,6 +7,13 @@ These are tested beside their code:
     producer ids                    tests/controller/handlers/test_registration.py
     sequence numbers, cversion      tests/zookeeper/test_state.py
     the library's xids              tests/zookeeper/client/test_kazoo_changes.py
+
+These maximums have no effect that a user must plan for, so the page omits them:
+
+- A correlation id and a ZooKeeper xid start again at 1.
+- The lower half of a zxid carries into the upper half, without an election.
+- The controller epoch in ZooKeeper stays at its maximum. The znode's version still fences an old controller's writes.
+- Allocations of producer ids are rejected.
 """
 
 import random

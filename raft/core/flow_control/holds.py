@@ -3,6 +3,10 @@
 A reader whose snapshot is deleted starts again, and on a slow link it might never finish. So it holds that snapshot and
 the log after it, from the offer until it has caught up. If it passes the newest snapshot, it holds that instead.
 Readers without a replica id cannot be told apart; those of one snapshot share a hold.
+
+At most three snapshots are held, and those that voters fetch are preferred. A hold ends if its replica sends no request
+for 30 s during the snapshot, or for 2 minutes while it fetches the log after it. A snapshot that is converted for a
+Kafka broker is offered for up to ten minutes.
 """
 
 from collections.abc import Sequence
