@@ -12,4 +12,7 @@ The model `move-leader` adds an operator's requests, to a leader and to a follow
 The search has no clock. A request arrives only while its sender waits for it, a response arrives at once or never, and
 flushes end at once. It leaves out connection errors, client reads, snapshots, voter changes, observers, Kafka voters,
 earlier releases, and a reformat before all voters have heard of each other.
+
+Any voter may time out, any message may be lost, and one disk may be reformatted or reverted. A reverted disk can lose
+committed records, so fewer invariants apply to it. CI covers the shortest histories, and the full suite all of them.
 """

@@ -20,4 +20,6 @@ What to do about a run's report:
   quote their own sentence.
 - If only Kafka has a leader with all acknowledged messages, fix that. `messages.py` has the invariant.
 - If a method is never reached, add a step in `steps/`, or a reason in `unreached.txt`.
+
+Replica placement is random, so only its rack spread and balance are compared.
 """

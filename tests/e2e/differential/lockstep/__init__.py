@@ -8,4 +8,9 @@ cluster                                 the brokers' processes and disks
 oracle, Oracle.java, stepped            the two deciders
 pair, decision, marks                   one step: the question, the comparison, and whose records count
 tally, planted                          what a run has found, and whether it can fail
+
+An early fence must give the records of an expired session, and a `leads.last` mark must give Kafka's choice for some
+order of the replicas. A documented difference counts only together with its effect. The comparison finds each of five
+planted bugs. It does not judge whether a restarted broker may register before its session ends. The histories are far
+more hostile than production.
 """
