@@ -3,6 +3,8 @@
 The processes release the lock as soon as they have it, and queue again. A handoff is an acquisition that follows one
 by another process. Both sides use the same three members, and the same member for the same process. They take turns,
 and each figure is the median of the rounds. The ratio is taken within each round.
+
+`quorate.Coordinator` costs the clients more CPU time.
 """
 
 import argparse

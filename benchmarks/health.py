@@ -4,6 +4,10 @@ One controller serves a healthy cluster of `benchmarks mixed`, whose --directory
 default timeout, and their figures include the start. The console reads that controller, and then the directory. It is
 timed until it has served its first page, the overview, and until it has loaded the history. The broker's page is timed
 after that, by the two requests that it sends. The memory is that of the whole process.
+
+Most topics have 1 to 12 partitions, one in 500 has up to 1,000, and one in five has configs. The controller's own CPU
+time is about half of each command's time. The first page also waits for the log after the newest snapshot, which is
+almost empty here.
 """
 
 import argparse

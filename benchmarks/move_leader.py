@@ -5,6 +5,9 @@ The leadership moves to that voter and back, while two producers write messages 
 as in the benchmark `stall`. At last the Quorate leader is killed. All timeouts are the defaults.
 
 The run fails if a move fences a broker, or if an acknowledged message or quota change is lost.
+
+With `--no-linger`, the Kafka leader's next batch can overtake the election, and the failed attempt pauses the writes
+for much longer.
 """
 
 import argparse

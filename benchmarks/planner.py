@@ -2,6 +2,9 @@
 
 The controller's own placement puts topics with three replicas on the brokers and racks. Before a rebalance, a tenth
 more brokers join. The memory is that of the whole process, so it includes the view of the cluster.
+
+Time and memory grow with the number of partitions. Very unequal racks with mixed replication factors take much longer
+for each partition.
 """
 
 import argparse

@@ -3,6 +3,10 @@
 A phase that changes partitions ends when the fetching broker has its last record, and knows that it is committed. While
 the clock runs, the driver only counts records. Afterwards it replays them and checks the partitions. Before each phase,
 all controllers have replayed the log.
+
+A broker has returned when it is in all its ISRs, and leads its preferred partitions. One client creates up to 5,000
+partitions in a request, and another changes a config every 50 ms. Both sides run at metadata.version 25, without
+automatic leader balancing, and warm up with 10,000 partitions. Kafka has the JVM options of its scripts.
 """
 
 import contextlib

@@ -1,4 +1,7 @@
-"""Decides when the JVMs of a cluster are warm."""
+"""Decides when the JVMs of a cluster are warm.
+
+The JVMs warm up alone and then in turns. Their compilers are not quite idle afterwards.
+"""
 
 import collections
 import contextlib

@@ -1,6 +1,12 @@
 """The rounds of the benchmark, in which the sides take turns to lose a broker.
 
 All clusters run throughout. While one is measured, the others get no messages and restart no broker.
+
+- Each producer writes to all six partitions every 50 ms, or to 12 of 3,000 every 250 ms. It has one message in flight
+  for each, so the stall excludes any backlog.
+- Each fault comes at a random moment between two heartbeats. A first crash warms up the JVMs, and does not count.
+- Brokers have a heap of 1 GiB and no optimizing compiler, which would compete for the two cores. With a larger heap, a
+  broker may take longer to close its sockets.
 """
 
 import contextlib
