@@ -17,7 +17,7 @@
     disasters    drawn clusters of Kafka's brokers lose their controllers, and are recovered in spite of mishaps
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
     zookeeper    Apache ZooKeeper's own tests on our members
-    kubernetes   the Helm chart on a real control plane (root; docs/kubernetes.md names the programs)
+    kubernetes   the Helm chart on a real control plane (root; its --help names the programs)
 
 A failure does not stop the later steps. The exit code is the highest one.
 """

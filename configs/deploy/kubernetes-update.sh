@@ -5,7 +5,8 @@
 # OTHER_VOTERS: the number of healthy voters outside the StatefulSet, which this script cannot check.
 #
 # A ready pod is replaced only while all pods are ready, and the others are a majority of the voters.
-# Kubernetes' own rolling update checks neither.
+# Kubernetes' own rolling update checks neither, and could delete a second pod while one is down.
+# The script also takes the place of `kubectl rollout status`, which does not support the OnDelete strategy.
 set -eu
 within=${WITHIN-600}
 name=${STATEFULSET-quorate}

@@ -2,6 +2,9 @@
 
 # The objects are named RELEASE, or RELEASE-nameOverride, or fullnameOverride. The name cannot be changed later.
 # As in other charts, nameOverride is left out if the release name contains it.
+# Set an override if the chart is a subchart, or if another application's selectors would match Quorate's pods. The
+# objects' name then takes the place of $RELEASE in docs/kubernetes.md, except in helm commands. The chart itself selects
+# its pods by the label quorate/node-of, so it leaves other pods alone.
 nameOverride: ""
 fullnameOverride: ""
 # For `condition: quorate.enabled` in a parent chart.
@@ -30,10 +33,12 @@ image:
   pullPolicy: ""
   pullSecrets: []
 
-# Controllers only. Empty: the quorum generates its cluster id, which is safer.
+# Controllers only. Empty: the quorum generates its cluster id, which is safer. With an id, an empty pod only joins an
+# existing quorum, unless you set bootstrapWithClusterId.
 clusterId: ""
 # If the cluster has run before, leave this off, and recover lost volumes (docs/kubernetes.md).
-# Only if it has never run: this lets empty controllers create a quorum with that clusterId.
+# Only if it has never run: this lets empty controllers create a quorum with that clusterId. Once the pods are ready,
+# turn it off and replace them. Until then, losing all volumes creates an empty quorum, which brokers may follow.
 bootstrapWithClusterId: false
 # Controllers only. The Kafka release whose feature levels a new cluster gets, such as "3.9". Name that of the oldest
 # broker. Empty: the newest. It does not change an existing cluster.
@@ -46,6 +51,8 @@ storage:
 # The names of claims that an earlier installation has left, and beside which an empty cluster may start.
 ignoredClaims: []
 # The default is half a core, and 1Gi for a controller or 2Gi for an ensemble member.
+# The chart limits an ensemble's tree to 512 MiB, so that clients get QUOTAEXCEEDED before a pod runs out of memory. If you
+# raise quorate.tree.max.bytes by 1 GiB, give the members 2 GiB more memory, and the backup job 4 GiB more.
 resources: {}
 
 tls:
@@ -54,10 +61,12 @@ tls:
   # Ensembles only. A Secret that replaces the client port 2181 by 2281, with mutual TLS. Use a separate authority.
   clientSecretName: ""
   # The keys in these Secrets: the private key with its certificate chain, and the trusted authorities.
+  # cert-manager writes tls-combined.pem with `additionalOutputFormats: [{type: CombinedPEM}]`.
   keystoreKey: tls-combined.pem
   truststoreKey: ca.crt
 
-# More settings for controller.toml or zoo.cfg, such as `num.partitions: 3`.
+# More settings for controller.toml or zoo.cfg, such as `num.partitions: 3`, or --set 'settings.num\.partitions=3'.
+# They are stored in a ConfigMap, so pass secrets in extraEnv or extraVolumes.
 settings: {}
 # More settings for /etc/quorate/client.properties, which the backup job and `kubectl exec` commands use.
 clientSettings: {}

@@ -1,5 +1,6 @@
 """`python -m tests.deploy.kubernetes`: runs the chart on a real control plane. It needs Linux and root.
 
+It also needs OpenSSL, iproute2, and conda-forge's kubernetes-server, kubernetes-client, kubernetes-helm and etcd.
 After a failed step, the next one gets a new installation. The logs are kept if a step fails.
 """
 
@@ -78,7 +79,7 @@ def main() -> int:
         results = [run_steps(cluster, KINDS[kind], args.steps) for kind in args.kinds]
         return 0 if all(results) else 1
     if missing := [program for program in PROGRAMS if not shutil.which(program)]:
-        parser.error(f"{', '.join(missing)} must be on the PATH; docs/kubernetes.md names the packages")
+        parser.error(f"{', '.join(missing)} must be on the PATH; --help names the packages")
     if os.geteuid():
         parser.error("only root can create the namespaces and switch to the pods' user")
     directory = tempfile.mkdtemp(prefix="quorate-kubernetes-")
