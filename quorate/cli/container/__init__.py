@@ -1,1 +1,4 @@
-"""The entry point of the container image, which configures a node from environment variables."""
+"""The entry point of the container image, which configures a node from environment variables.
+
+Outside the image, KAFKA_* and ZOO_* variables configure nothing.
+"""

@@ -4,6 +4,9 @@ variables, writes myid, and refuses unsafe setups (shell).
 If a command names one of the two standard configuration files and that file is not mounted, the environment variables
 take its place. No file is generated, so the root file system may be read-only, passwords stay off the disk, and an
 error names the variable that caused it.
+
+A controller that continues a Kafka voter keeps its log in the subdirectory quorate-ID of Kafka's data directory, and
+never formats or bootstraps there.
 """
 
 import os
