@@ -1,6 +1,9 @@
 """Applies a rule file to MBean attributes, and formats the series as JMX exporter 1.x does (shell).
 
 It runs in a worker thread. A pattern can test the value, so an attribute is matched again whenever its value changes.
+
+The names are tested against exporter 1.0.1. Unlike 0.x, it removes _info, _created, _bucket and _total from the end of
+a name, and adds _total to every counter.
 """
 
 import math

@@ -1,6 +1,12 @@
 """Reads the configuration file of a Prometheus JMX exporter (shell).
 
 A file whose structure is wrong is an error. A single rule that cannot be used is skipped with a warning.
+
+A rule is skipped if it cannot be translated from Java's syntax. `exporter` also skips one that takes half a second to
+match, or that gives an invalid label name or a name that starts with quorate_ or process_. Later rules then apply.
+
+The file is read only at the start. It must be UTF-8, with at most a million characters and 2,000 rules. The settings
+httpServer, openTelemetry, metricCustomizers, startDelaySeconds and those of a remote JMX connection are ignored.
 """
 
 import pathlib

@@ -2,6 +2,8 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
+# In a mixed quorum, these alerts work only while a Quorate controller runs. When all of those are down and Kafka has the
+# majority, they give just a warning. It becomes critical after a week, or after a day without any scrape target.
 rule_files:
   - alerts.yml
 

@@ -1,4 +1,7 @@
-"""Finds the Prometheus JMX exporter in Kafka's environment, and derives the settings that replace it."""
+"""Finds the Prometheus JMX exporter in Kafka's environment, and derives the settings that replace it.
+
+A relative path in the -javaagent flag is found only if the command runs in Kafka's working directory.
+"""
 
 import contextlib
 import pathlib
