@@ -1,6 +1,13 @@
 """Refuses the requests that violate a guardrail: protected topics and limits.
 
 The guardrails from before a request apply to all of it, so lifting one always takes a request of its own.
+
+A refusal has the code POLICY_VIOLATION. A value in a broker's configuration file cannot be compared. So if a protected
+topic inherits seven days from there, even 30 days are refused, and only unlimited retention is accepted. Configs that
+discard no messages, such as segment.ms and local.retention.ms, may change, and a new topic may have any retention.
+
+A replication factor or min.insync.replicas that is below its floor can rise, but not fall. Without a dynamic value, the
+controller compares with its own min.insync.replicas, although the brokers' files may have a higher one.
 """
 
 from collections.abc import Iterator, Mapping
