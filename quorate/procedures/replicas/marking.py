@@ -1,4 +1,9 @@
-"""Sets and lifts the broker marks of `brokers drain` and `brokers demote`."""
+"""Sets and lifts the broker marks of `brokers drain` and `brokers demote`.
+
+While a Kafka controller leads, only Quorate's own plans and reassignments respect `no.replicas`. The mark does not stop
+moves that have begun, and internal topics such as __consumer_offsets use a marked broker if too few others are active.
+`brokers unregister` lifts a cordon, but not a mark.
+"""
 
 from collections.abc import Collection
 

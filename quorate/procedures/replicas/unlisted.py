@@ -3,6 +3,8 @@
 A broker lists only the brokers that have the client's listener, and Kafka 3.9 also omits fenced ones. Such a broker
 may therefore be unregistered, fenced or running. The controller reveals which when it validates a replica assignment,
 so this module sends a CreateTopics request with `validate_only`, which creates nothing.
+
+The topic's name is quorate-broker-check-ID. Without the CREATE permission for it, the status is inferred from the ISRs.
 """
 
 import enum
