@@ -2,6 +2,8 @@
 
 A probe opens a TCP connection to a numeric address and closes it. It resolves no name and sends no data. The engine
 chooses the addresses, and limits the number of probes (`engine.early_fencing`).
+
+The address is the source address of the broker's requests, because the advertised host may be a load balancer.
 """
 
 import math

@@ -6,6 +6,10 @@ controller records each such port as a *marker*: an extra feature in the registr
 
 Safety rule: only a marked port counts for early fencing. Otherwise the restart of a proxy would look like a crash, and
 the live broker would acknowledge acks=1 writes that it truncates later.
+
+The registration waits once, for at most 0.5 s. A broker has no proof if it registered under a Kafka controller or
+Quorate 0.8.0 or earlier, while early fencing was off or probes were dropped, or from another source address than it has
+now.
 """
 
 import ipaddress
