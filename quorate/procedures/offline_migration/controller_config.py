@@ -7,6 +7,11 @@ them, and the active controller applies its own configuration.
 Two settings are not simply copied. If the brokers use SCRAM, this module creates PLAIN credentials with which the
 controllers authenticate to each other. With an authorizer and several controllers, it adds their principal, if known,
 to super.users, unless the operator sets that key. It never adds the anonymous user.
+
+Where the brokers disagree on a safety setting, the controllers get the safer value, such as the higher
+min.insync.replicas.
+
+SCRAM users are included in the backup, so brokers can authenticate immediately.
 """
 
 import hashlib

@@ -6,6 +6,9 @@
     4. the new server.properties: only now can the new broker be started
 
 Each stage is durable before the next begins. A disk that was reverted after a start is prepared again as it is.
+
+That needs the file quorate-offline.reverted in each log directory, and /controller must still be claimed. A forgotten
+broker can be prepared later, even if it has run the old Kafka release in the meantime.
 """
 
 import os

@@ -2,6 +2,10 @@
 
 It has the values that the old broker ran with, the dynamic ones too (`effective`). The operator's lines and comments
 stay as they are. A comment explains each removed, renamed, changed or added key.
+
+So a dynamic config that is deleted after the migration falls back to the value in this file. Listeners that were
+dynamic then exist only in the file. Keys that the old release ignored are not migrated: Kafka 3 ignores host.name,
+port, advertised.host.name and advertised.port, for example.
 """
 
 import enum
