@@ -4,6 +4,11 @@ until then, and that the controllers use the same ZooKeeper chroot. Reports diff
 
 A broker in ZooKeeper mode publishes these settings in its znode, so neither a command nor a controller needs
 credentials for it.
+
+A controller blocks the migration if it differs in authorizer.class.name or allow.everyone.if.no.acl.found, or has no
+authorizer although ZooKeeper has ACLs; if it lacks a super user, a policy or the secret of delegation tokens; if its
+delete.topic.enable or unclean.leader.election.enable allows what a broker forbids; if it has a lower
+default.replication.factor or min.insync.replicas; or if it lets delegation tokens live longer.
 """
 
 from collections.abc import Collection, Iterator, Mapping

@@ -2,6 +2,9 @@
 
 A change must have a znode in Kafka's layout, its znode must fit into one request, and the names of its siblings must
 fit into one response. What is too large already may shrink, and may be deleted.
+
+There is no znode for ACLs of a name with a slash or with a character that ZooKeeper forbids, such as an emoji. Nor is
+there one for client metrics configs, group configs, or quota types that Kafka does not store in ZooKeeper.
 """
 
 from collections import Counter
