@@ -43,6 +43,8 @@ async def ok_to_stop(
     must stay in sync, with one that is not known to lock the brokers out. A node in combined mode counts in both roles.
     The answer holds for this moment and reserves nothing, so let only one person or script stop nodes.
 
+    It judges only what the stop makes worse, so a node that is already down may stop.
+
     Exit code 0 for yes, 10 for no, and 1 if it cannot tell. If --wait times out, the last answer counts.
     """
     named = Stop(
