@@ -199,6 +199,7 @@ class Coordinator:
             container: Create a missing path as a container znode, which the ensemble (ZooKeeper 3.5 or later) deletes
                 within about a minute of its last use. Do not share such a path with kazoo's lock, which fails if its
                 path disappears.
+                Other paths are persistent, so use this if you have many, such as one for each order.
 
         Raises:
             InvalidArgument: An argument is invalid. `Lock` lists the errors of acquiring the lock.

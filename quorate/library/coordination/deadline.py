@@ -1,5 +1,8 @@
 """Tracks the time until which the holder of a ZooKeeper lock may safely use it, and why that time has ended. Each
 confirmation of the session extends it. Any thread may check it or wait for its end (shell).
+
+With a session timeout of T, it ends 2T/5 after the last successful heartbeat was sent. Other traffic does not extend
+it, and the clock keeps running while the machine is suspended.
 """
 
 import math
