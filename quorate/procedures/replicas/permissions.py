@@ -1,5 +1,9 @@
 """Warns in a dry run about the ACL permissions that the principal lacks for planned reassignments and their
 throttles (KIP-430). Reassignments have no validate-only mode.
+
+Any move needs ALTER and DESCRIBE on the cluster, and DESCRIBE on all topics. Lowering a replication factor also needs
+DESCRIBE_CONFIGS on the topic, and a throttle needs DESCRIBE_CONFIGS and ALTER_CONFIGS on the cluster and the topics. On
+the cluster, --cordon and --mark need ALTER_CONFIGS, and planning around marks needs DESCRIBE_CONFIGS.
 """
 
 from collections.abc import Sequence
