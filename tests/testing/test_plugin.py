@@ -22,7 +22,7 @@ def run_pytest(directory, test, *options, conftest="", installed=True, before=""
     info = directory / "entry_points-0.dist-info"
     info.mkdir()
     points = [f"{name} = {module}" for name, module in PROJECT["entry-points"]["pytest11"].items()]
-    (info / "METADATA").write_text("Name: entry_points\n")
+    (info / "METADATA").write_text("Name: entry_points\nVersion: 0\n")
     (info / "RECORD").write_text("quorate/__init__.py,,\n")
     (info / "entry_points.txt").write_text("\n".join(["[pytest11]", *points]))
     (directory / "conftest.py").write_text(conftest)

@@ -158,7 +158,7 @@ def _takes(command: Any, option: str) -> bool:
 
 
 def _rows(command: Any, kind: str) -> list[tuple[str, str]]:
-    return [row for row in parameter_rows(typer.Context(command), kind) if not row[0].endswith("--help")]
+    return [*parameter_rows(typer.Context(command, help_option_names=[]), kind)]
 
 
 def _table(title: str, rows: Sequence[tuple[str, str]]) -> str:

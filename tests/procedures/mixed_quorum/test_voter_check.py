@@ -125,7 +125,8 @@ def fetch(url):
         with urllib.request.urlopen(url, timeout=WITHIN_S) as response:
             return response.read().decode()
     except urllib.error.HTTPError as error:
-        return error.read().decode()
+        with error:
+            return error.read().decode()
 
 
 async def page_with(port, path, text):
