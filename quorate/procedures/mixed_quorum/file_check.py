@@ -63,7 +63,7 @@ from quorate.procedures.mixed_quorum.nodes import (
     unchecked_node_findings,
 )
 from quorate.procedures.mixed_quorum.spellings import spelling_findings
-from quorate.procedures.mixed_quorum.stores import kerberos_findings, settings_with_stores
+from quorate.procedures.mixed_quorum.stores import kerberos_findings, settings_with_stores, unread_stores
 from quorate.procedures.mixed_quorum.take_over_check import (
     directory_findings,
     host_findings,
@@ -199,12 +199,12 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
         report = await describe_voters(session)
     except NoResponse, RequestRejected, ConnectFailed, CallFailed:
         # A wrong protocol keeps the cluster from responding, and the files can say so.
-        verdict = _compare(settings, [], kafka_files)
+        verdict = _compare(file, [], kafka_files)
         if verdict.allows(voting=False):
             raise
         return verdict
     voters = await ask_voters(session, report)
-    verdict = _compare(settings, voters, kafka_files)
+    verdict = _compare(file, voters, kafka_files)
     cluster_id = await session.cluster_id()
     replaced = next((voter for voter in voters if voter.node_id == settings.node_id), None)
     kafka = _replaced_file(settings.node_id, replaced, kafka_files)
@@ -247,12 +247,12 @@ async def check_take_over(
     """
     findings = [*_credential_findings(file), *_log_dir_findings(file, kafka_files)]
     if session is None:
-        return refuse_take_over([*findings, *_compare(file.settings, [], kafka_files).findings])
+        return refuse_take_over([*findings, *_compare(file, [], kafka_files).findings])
     report = await describe_voters(session)
     if await session.cluster_id() != cluster_id:
         return refuse_take_over([_other_cluster(cluster_id)])
     voters = await ask_voters(session, report)
-    findings += [*_compare(file.settings, voters, kafka_files).findings, *_own_findings(file, report, voters)]
+    findings += [*_compare(file, voters, kafka_files).findings, *_own_findings(file, report, voters)]
     refuse_take_over(findings)
     try:
         async with _own_session(session, file) as own_session:
@@ -332,15 +332,13 @@ def _are_too_few(report: VoterReport) -> bool:
     return len(report.voters) - 1 <= len(report.voters) // 2
 
 
-def _compare(
-    settings: ComparedSettings, voters: Sequence[DescribedNode], files: Sequence[KafkaFile]
-) -> Verdict:
+def _compare(own: ControllerFile, voters: Sequence[DescribedNode], files: Sequence[KafkaFile]) -> Verdict:
     """Compares the settings with those of the Kafka controllers.
 
     A controller's keystore and truststore are read only if its configuration file is given. Otherwise their paths
     belong to another host.
     """
-    texts = {file.node_id: file.texts for file in files}
+    settings, texts = own.settings, {file.node_id: file.texts for file in files}
     for voter in voters:
         if voter.texts is not None:
             texts[voter.node_id] = with_hidden_from(voter.texts, texts.get(voter.node_id, {}))
@@ -354,6 +352,8 @@ def _compare(
     stopped = [voter for voter in voters if voter.node_id == settings.node_id and voter.versions is None]
     unknown = [voter for voter in voters if voter.node_id not in texts and voter not in stopped]
     findings = [*settings_findings(settings, kafka_settings), *unchecked_node_findings(unknown)]
+    with_stores = {settings.node_id, *(file.node_id for file in files)} & texts.keys()
+    findings += unread_stores(own.config, {node_id: texts[node_id] for node_id in with_stores})
     for node_id in sorted(texts):
         findings += misread_settings(node_id, texts[node_id])
     return Verdict(findings=worst_first(findings), node_id=settings.node_id, compared_with=sorted(texts))

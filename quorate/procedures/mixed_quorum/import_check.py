@@ -12,7 +12,7 @@ from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.procedures.mixed_quorum.kafka_files import KafkaFile
 from quorate.procedures.mixed_quorum.spellings import spelling_findings
-from quorate.procedures.mixed_quorum.stores import settings_with_stores
+from quorate.procedures.mixed_quorum.stores import settings_with_stores, unread_stores
 
 _WITHOUT_FILES: Final = Incompatibility(
     "not-asked",
@@ -39,15 +39,16 @@ def check_import(
     Raises:
         Refused: a difference blocks.
     """
-    kafka_settings = []
+    kafka_settings, texts = [], {}
     for file in files:
         of_cluster, of_node = (dict(image.configs.of(BROKER, name)) for name in ("", str(file.node_id)))
-        texts = with_dynamic(file.texts, of_cluster=of_cluster, of_node=of_node)
-        kafka_settings.append(settings_with_stores(file.node_id, texts, is_kafka=True))
+        texts[file.node_id] = with_dynamic(file.texts, of_cluster=of_cluster, of_node=of_node)
+        kafka_settings.append(settings_with_stores(file.node_id, texts[file.node_id], is_kafka=True))
     findings = [_WITHOUT_FILES]
     if files:
         own = settings_with_stores(config.node_id, file_texts(config), is_kafka=False)
         findings = worst_first(settings_findings(own, kafka_settings, Handover.IMPORT, accepted))
+        findings += unread_stores(config, texts)
     if image.acls.by_id and not config.has_authorizer:
         findings.append(unless_accepted(_UNENFORCED_ACLS, AUTHORIZER, accepted, Handover.IMPORT))
     blocking = [finding for finding in findings if finding.severity.forbids(voting=True)]

@@ -3,15 +3,24 @@ files, so that the TLS settings of Kafka and Quorate controllers can be compared
 """
 
 import hashlib
-from collections.abc import Iterator
+import os
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import attrs
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from quorate.admin.text.wording import node_names
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.compared_settings import AUTHORITIES, ISSUER, ComparedSettings, Texts, in_effect
+from quorate.controller.mixed.compared_settings import (
+    AUTHORITIES,
+    ISSUER,
+    ComparedSettings,
+    Texts,
+    file_texts,
+    in_effect,
+)
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.network.security.certificates import Certificate, parse_certificates
 from quorate.network.security.jks import JavaStore
@@ -29,12 +38,9 @@ def settings_with_stores(node_id: int, texts: Texts, *, is_kafka: bool) -> Compa
     store cannot be read on this host.
     """
     settings = ComparedSettings.of(node_id, texts, is_kafka=is_kafka)
-    # A hidden value must still override the same key without a prefix.
-    visible = {key: text or "" for key, text in in_effect(texts, is_kafka=is_kafka).items()}
     listeners = {}
     for name, listener in settings.listeners.items():
-        security_values = SecurityValues(visible, lambda _key, _why: None, listener_prefix(name))
-        tls = with_stores(TlsSettings(), security_values)
+        tls = _stores(name, texts, is_kafka=is_kafka)
         values = dict(listener.values)
         if AUTHORITIES in values:
             trusted = _certificates(TlsSettings(trusted=tls.trusted))
@@ -45,6 +51,40 @@ def settings_with_stores(node_id: int, texts: Texts, *, is_kafka: bool) -> Compa
             values[ISSUER] = f"issued by {chain[-1].issuer}" if chain else None
         listeners[name] = attrs.evolve(listener, values=values)
     return attrs.evolve(settings, listeners=listeners)
+
+
+def unread_stores(config: ControllerConfig, kafka: Mapping[int, Texts]) -> Iterator[Incompatibility]:
+    """Reports the stores of other Kafka controllers whose paths lead to this controller's own files."""
+    own = _compared_paths(file_texts(config), is_kafka=False)
+    own |= _compared_paths(kafka.get(config.node_id, {}), is_kafka=True)
+    shared = {id: own & _compared_paths(texts, is_kafka=True) for id, texts in kafka.items()}
+    if ids := sorted(id for id, paths in shared.items() if paths and id != config.node_id):
+        paths = sorted({path for id in ids for path in shared[id]})
+        yield Incompatibility(
+            "own-stores",
+            VoterSeverity.UNKNOWN,
+            f"The CAs and issuers in {', '.join(paths)} on Kafka {node_names('controller', ids)}.",
+            why="the hosts use the same paths, as is usual, so only this host's files could be read",
+            remedy="go on if all controllers have the same CAs. If you are unsure, run `keytool -list -v` on each host",
+        )
+
+
+def _compared_paths(texts: Texts, *, is_kafka: bool) -> set[str]:
+    paths = set()
+    for name, listener in ComparedSettings.of(-1, texts, is_kafka=is_kafka).listeners.items():
+        tls = _stores(name, texts, is_kafka=is_kafka)
+        for key, store in ((AUTHORITIES, tls.trusted), (ISSUER, tls.identity)):
+            if key in listener.values and store is not None and store.path is not None:
+                paths.add(os.path.abspath(store.path))
+    return paths
+
+
+def _stores(listener: str, texts: Texts, *, is_kafka: bool) -> TlsSettings:
+    # A hidden value must still override the same key without a prefix.
+    visible = {key: text or "" for key, text in in_effect(texts, is_kafka=is_kafka).items()}
+    return with_stores(
+        TlsSettings(), SecurityValues(visible, lambda _key, _why: None, listener_prefix(listener))
+    )
 
 
 def kerberos_findings(config: ControllerConfig) -> Iterator[Incompatibility]:

@@ -7,6 +7,7 @@ from quorate.metadata.records.kafka_records import encode_entries
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.cli.commands.documented_json import check_documented
 from tests.procedures.mixed_quorum.described_kafka import DescribedKafka, json_beside, run_beside
+from tests.rigs.pki import authority, issue
 from tests.rigs.ports import free_port
 
 SECRET = "s3cret-of-kafka"
@@ -155,3 +156,28 @@ def test_a_file_can_be_written_while_the_quorum_is_lost(run, tmp_path):
     assert run(*CHECK, str(path), "--write-only").code == 2
     assert run(*CHECK, str(path), "--write-from", source, "--write-only").code == 0
     assert "node.id=70" in path.read_text()
+
+
+@pytest.mark.parametrize(
+    ("ours", "of_70", "of_71", "is_unchecked"),
+    [("a", "a", "a", True), ("b", "a", "a", True), ("b", "a", "b", True), ("a", "a", "b", False)],
+)
+async def test_a_store_of_this_host_does_not_count_as_that_of_another_controller(
+    run, tmp_path, ours, of_70, of_71, is_unchecked
+):
+    ca = authority("ca")
+    for name in "ab":
+        (tmp_path / name).write_text(issue("node", ca).keystore())
+    kafka = leader_of_three(listener_security_protocol_map="C0:PLAINTEXT,C1:SSL", ssl_keystore_type="PEM")
+    kafka.file["controller.listener.names"] += ",C1"
+    kafka.file["listeners"] += f",C1://127.0.0.1:{free_port()}"
+    path = own_file(tmp_path, kafka, ssl_keystore_location=tmp_path / ours)
+    files = []
+    for node_id, store in ((71, of_71), (70, of_70)):
+        kafka.file |= {"node.id": str(node_id), "ssl.keystore.location": str(tmp_path / store)}
+        files += ["--kafka-config", kafka.saved(tmp_path / f"{node_id}.properties")]
+    async with kafka.serving():
+        ran = await run_beside(run, *CHECK, path, *files)
+
+    unchecked = f"Not checked: The CAs and issuers in {tmp_path / of_71} on Kafka controller 71."
+    assert (ran.code, ran.out.count("Not checked"), unchecked in ran.out) == (0, is_unchecked, is_unchecked)
