@@ -205,13 +205,17 @@ class PeerService:
             remarks.append(
                 f"member {self._config.member_id} accepts no clients: {self._member.why_leader_unreachable}"
             )
+        is_voter = self._node.config.replica in self._node.voters.last.keys.values()
+        if not (is_voter or self._config.is_observer or self._node.was_removed):
+            remarks.append(f"member {self._config.member_id} has not joined the voters yet")
         warnings = [*response.warnings.splitlines(), *self._findings.warnings, *self._missing_votes()]
         return attrs.evolve(response, remarks="\n".join(remarks), warnings="\n".join(warnings))
 
     def _missing_votes(self) -> list[str]:
         """Returns the leader's warning if listed participants are not voters.
 
-        It is no problem, because adding or removing a member passes through this state.
+        It is no problem, because adding or removing a member passes through this state. `quorum_view` asks the
+        members that the text names, and one that is about to join reports that as a problem.
         """
         participants = self._config.settings.voters
         missing = sorted(participants - set(self._node.voters.last.ids))

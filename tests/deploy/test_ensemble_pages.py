@@ -66,9 +66,10 @@ def _check_serves(hosts: Hosts, host: int) -> None:
 
 
 def _wait_for_three_voters(hosts: Hosts) -> None:
-    (status,) = steps_of("ensemble.md", "3. Check the ensemble")
-    three_voters = f"{status.command} | grep -cE '(leader|voter) +in sync' | grep -x 3"
-    hosts.follow(1, [_repeated(Step(three_voters, ""))])
+    three_voters = (
+        "quorate quorum status --bootstrap zk1:2888 | grep -cE '(leader|voter) +in sync' | grep -x 3"
+    )
+    hosts.follow(1, [*steps_of("ensemble.md", "3. Check the ensemble"), Step(three_voters, "")])
 
 
 @pytest.fixture
@@ -78,7 +79,6 @@ def hosts(tmp_path: pathlib.Path) -> Iterator[Hosts]:
         hosts = Hosts(tmp_path, stack)
         hosts.start(1, 2, 3)
         _wait_for_three_voters(hosts)
-        hosts.follow(1, steps_of("ensemble.md", "3. Check the ensemble"))
         yield hosts
 
 

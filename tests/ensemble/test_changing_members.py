@@ -5,6 +5,7 @@ import pytest
 from quorate.ensemble.published import _voter_line
 from quorate.ensemble.settings import LISTENER, NO_ENDPOINT, Server
 from quorate.metadata.ids import Endpoint
+from quorate.raft.core import joining
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import run
 from tests.rigs.waiting import until
@@ -75,3 +76,27 @@ async def test_lines_that_differ_only_in_members_without_a_vote_are_a_warning(tm
         assert waited.code == 0
         _, status = await m.quorum(1, "status")
         assert "members 3 and 1 have different server lines" in "".join(status["warnings"])
+
+
+@pytest.mark.slow
+async def test_health_waits_for_members_that_join_but_not_for_removed_or_stopped_ones(tmp_path, monkeypatch):
+    async with members(tmp_path) as m:
+
+        async def watch(*words):
+            return await run("quorum", "watch", "--until-healthy", *words, "--bootstrap", m.address(1))
+
+        with monkeypatch.context() as slow:
+            slow.setattr(joining, "_joining_follower", lambda _: None)
+            for member in (1, 2, 3):
+                m.start(member, {**m.lines([1, 2, 3]), **_KEYS})
+            await until(lambda: len(m.running) == 3 and m.running[1].node.leads, every_s=0.02)
+            early = await watch("--count", 1)
+        assert (early.code, early.out.count("has not joined the voters yet")) == (10, 2)
+
+        assert (await watch("--timeout", 60)).code == 0
+        assert len(m.running[1].node.voters.last.ids) == 3
+
+        assert (await m.quorum(1, "remove-controller", "3"))[0] == 0
+        assert (await watch("--timeout", 60)).code == 0
+        await m.kill(3)
+        assert "healthy (1 warning" in (await watch("--timeout", 60)).out

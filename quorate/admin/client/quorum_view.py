@@ -9,6 +9,7 @@ since they may belong to several (`reported_quorums`).
 Voter membership belongs to a directory. So a process at a voter's address counts only with the voter's directory id.
 """
 
+import re
 import uuid
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
@@ -66,6 +67,8 @@ from quorate.server.reported_quorums import (
 
 _DENIES_VOTERS: Final = "it denies the requests of Kafka voters; correct its super.users"
 _LOST_LOG: Final = "it has lost its log, and must first catch up with a leader"
+_MISSING_VOTERS: Final = re.compile(r"Not a voter: member ([\d, ]+)")
+"""The end of an ensemble leader's warning about its listed participants."""
 IDENTITY_REQUEST: Final = NO_TOPICS
 """A request that every node except a Kafka controller responds to, in any state."""
 
@@ -121,6 +124,7 @@ async def quorum_view(session: Session) -> QuorumView:
         else replica
         for replica in replicas_of(partition, addresses, unreachable)
     ]
+    missing = await _ask_missing_voters(session, response, addresses.get(partition.leader_id))
     return QuorumView(
         cluster_id=await session.cluster_id(),
         leader_id=partition.leader_id,
@@ -129,10 +133,25 @@ async def quorum_view(session: Session) -> QuorumView:
         recovery_id=await recovery_id(session, partition, addresses.get(partition.leader_id)),
         replicas=with_observers(replicas, responses.values()),
         quorums=_quorums(session, responses),
-        remarks=remarks([response, *responses.values()]),
+        remarks=remarks([response, *responses.values(), *missing]),
         is_ensemble=is_from_ensemble(responses.values()),
         warnings=warnings([response, *responses.values()]),
     )
+
+
+async def _ask_missing_voters(
+    session: Session, response: DescribeQuorumResponse, leader: Address | None
+) -> list[Any]:
+    """Asks the ensemble members that are listed as voters, but are none. Only they know whether they will join."""
+    if leader is None or not (named := _MISSING_VOTERS.search(response.warnings)):
+        return []
+    members = await call_node(leader, IDENTITY_REQUEST, session.request_options)
+    requests = {
+        member.node_id: (Address(member.host, member.port), DESCRIBE_QUORUM)
+        for member in (() if isinstance(members, Failure) else members.brokers)
+        if str(member.node_id) in named[1].split(", ")
+    }
+    return [*(await call_nodes(requests, session.request_options)).values()]
 
 
 def check_reachable(view: QuorumView) -> None:
