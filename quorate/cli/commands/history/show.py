@@ -110,11 +110,15 @@ class _Listing:
         self._history = History(0, on_step=self._add, boundaries=authors.boundaries)
         self.changes: deque[_Logged] = deque(maxlen=limit)
         self.earlier = self.routine = 0
+        self._deleted_at: dict[str, int] = {}
+        self._created_again: tuple[str, int, int] | None = None
+        """The last selected topic that was created again, and the offsets of its deletion and its creation."""
 
     def take(self, piece: Piece) -> bool:
         if isinstance(piece, LoadedSnapshot):
             self._history.load_snapshot(piece.id, piece.batches)
             self.changes.clear()  # the history begins again after a gap
+            self._deleted_at, self._created_again = {}, None
             self.earlier = self.routine = 0
         else:
             self._epoch = piece.epoch
@@ -122,6 +126,9 @@ class _Listing:
         return True
 
     def _add(self, before: State, step: Step) -> None:
+        for change in step.changes:
+            if (change.kind, change.verb) == ("topic", "deleted"):
+                self._deleted_at[change.key] = step.first
         # Times are shown in whole seconds, and such an end includes every change that is shown with it.
         end_ms = step.time_ms if (self.until.time_ms or 0) % 1000 else step.time_ms // 1000 * 1000
         offsets = step.first, step.last
@@ -134,6 +141,8 @@ class _Listing:
             if not self._with_routine and is_routine(change, before, step.state):
                 self.routine += 1
                 continue
+            if (change.kind, change.verb) == ("topic", "created") and change.key in self._deleted_at:
+                self._created_again = change.key, self._deleted_at[change.key], step.first
             self.earlier += len(self.changes) == self.changes.maxlen
             self.changes.append(
                 _Logged(step.first, step.time_ms, author, entry_of(change, before, step.state))
@@ -153,11 +162,15 @@ class _Listing:
             yield f"\n{local_time(time_ms)}  offset {offset}{printable(by)}"
             yield from (f"  {line}" for logged in group for line in logged.entry.lines())
         yield ""
-        if self.changes:
-            offset = self.changes[-1].offset
-            yield f"The state before a change is at the previous offset: --at {max(0, offset - 1)} for the last."
-        else:
+        topic, deleted_at, created_at = self._created_again or ("", 0, None)
+        if not self.changes:
             yield "No change matches."
+        elif (offset := self.changes[-1].offset) != created_at:
+            yield f"The state before a change is at the previous offset: --at {max(0, offset - 1)} for the last."
+        if topic:
+            yield printable(
+                f"Topic {topic} was deleted and created again. Its state before the deletion is --at {deleted_at - 1}."
+            )
         if self.earlier:
             yield f"Left out {plural(self.earlier, 'earlier change')}: raise --limit, or select fewer."
         if self.routine:

@@ -228,3 +228,18 @@ def test_a_running_cluster_with_snapshots_and_its_audit_log(tmp_path):
 
         difference = run(f"history diff --at {changes[1]['offset'] - 1}")["changes"][1]
         assert difference["fields"] == [{"name": "retention.ms", "before": "2000", "after": None}]
+
+
+@pytest.mark.parametrize("words", ["--topic orders", "--topic orders --limit 1"])
+def test_the_offset_for_a_topic_that_was_created_again_is_before_its_deletion(log, show, words):
+    deleted = log.delete("orders")
+    log.delete("orders-retry")
+    log.create("orders")
+    advice = (
+        f"Topic orders was deleted and created again. Its state before the deletion is --at {deleted - 1}."
+    )
+
+    assert [line for line in show(*words.split()).out.splitlines() if "--at" in line] == [advice]
+
+    changed = log.write(config("orders", "retention.ms", "5"))
+    assert f"--at {changed - 1} for the last.\n{advice}" in show(*words.split()).out
