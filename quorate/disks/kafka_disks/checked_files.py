@@ -14,7 +14,7 @@ from collections.abc import Hashable
 from typing import Any, Final, cast
 
 from quorate.disks.kafka_disks.typed_json import Mismatch, MissingMember, decoder, plain
-from quorate.metadata.bounded_json import read_json
+from quorate.metadata.bounded_json import check_readable, read_json
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.metadata.path_checks import is_file
@@ -38,7 +38,9 @@ def write_checked(path: pathlib.Path, noun: str, value: object) -> None:
     """Writes a value with its checksum, replacing the file atomically. `noun` names the kind of file."""
     content = _canonical(value)
     head = f'{{"quorate_{noun}": {_VERSION}, "sha256": "{hashlib.sha256(content).hexdigest()}", "content":\n'
-    replace_file(RealFiles(), path.absolute(), head.encode() + content + b"}\n")
+    data = head.encode() + content + b"}\n"
+    check_readable(path, data, f"reduce the number of partitions that the {noun} covers")
+    replace_file(RealFiles(), path.absolute(), data)
 
 
 def has_file_header(path: pathlib.Path, noun: str) -> bool:

@@ -152,6 +152,8 @@ class Demoter:
             reassigning=reassigning,
         )
         plan = plan_demotion(cluster, state, self.brokers, undo=self.undo)
+        if not self.undo:  # an undo must stay possible
+            self.file.check_size(Demotions(brokers=plan.demoted, saved=plan.saved))
         self.session.reporter.warn(self._warnings(plan))
         return cluster, plan
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.metadata.bounded_json import read_json
+from quorate.metadata.bounded_json import check_readable, read_json
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.files import USER_FILES, replace_file
 from quorate.metadata.path_checks import exists, is_file
@@ -42,10 +42,17 @@ class DemotionFile:
         except (OSError, ValueError, TypeError) as error:
             raise self._unusable(str(error)) from error
 
+    def check_size(self, state: Demotions) -> None:
+        """Raises Refused if `read` would refuse the saved state for its size."""
+        check_readable(self.path, self._encode(state), "demote fewer brokers at a time")
+
     def save(self, state: Demotions) -> None:
-        if not state.brokers:
+        if state.brokers:
+            replace_file(USER_FILES, self.path, self._encode(state))
+        else:
             self.path.unlink(missing_ok=True)
-            return
+
+    def _encode(self, state: Demotions) -> bytes:
         partitions = [
             {
                 "topic": topic,
@@ -57,7 +64,7 @@ class DemotionFile:
             for (topic, index), saved in state.saved.items()
         ]
         header = {"version": _VERSION, "cluster_id": self.cluster_id, "demoted": sorted(state.brokers)}
-        replace_file(USER_FILES, self.path, json.dumps({**header, "partitions": partitions}).encode())
+        return json.dumps({**header, "partitions": partitions}).encode()
 
     def _parse(self, document: Any) -> Demotions:
         if _typed(document, dict)["version"] != _VERSION:

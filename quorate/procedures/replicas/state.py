@@ -20,7 +20,7 @@ import trio
 
 from quorate.disks.kafka_disks.typed_json import Mismatch, Rule, decoder
 from quorate.metadata import system
-from quorate.metadata.bounded_json import read_json
+from quorate.metadata.bounded_json import check_readable, read_json
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.files import USER_FILES, replace_file
 from quorate.metadata.path_checks import is_dir
@@ -117,8 +117,10 @@ class StateFile:
                 "moves": [(*partition, move.before, move.after) for partition, move in limits.moves.items()],
                 "samples": limits.samples,
             }
+        content = json.dumps(document).encode()
+        check_readable(self.path, content, "move fewer partitions with one command")
         _marker(self.path).touch()
-        replace_file(USER_FILES, self.path, json.dumps(document).encode())
+        replace_file(USER_FILES, self.path, content)
 
     def read_peers(self) -> dict[str, MoveState]:
         """Returns the states of this cluster's other moves in the same directory, by file name."""

@@ -6,6 +6,7 @@ import attrs
 import pytest
 
 from quorate.disks.kafka_disks.inventory import Replica, read_inventory, write_inventory
+from quorate.metadata import bounded_json
 from quorate.metadata.command_errors import Refused
 from quorate.procedures.offline_migration.formats import read_manifest, write_manifest
 from tests.procedures.offline_migration.stopped import broker, converting
@@ -66,3 +67,15 @@ def test_a_manifest_with_a_replica_of_no_topic_is_refused(tmp_path: pathlib.Path
 
     with pytest.raises(Refused, match="unknown topic orders"):
         read_manifest(tmp_path / "manifest")
+
+
+def test_an_inventory_is_written_only_if_it_can_be_read(tmp_path: pathlib.Path, monkeypatch) -> None:
+    path = tmp_path / "inventory"
+    write_inventory(path, broker(1))
+    monkeypatch.setattr(bounded_json, "MAX_BYTES", path.stat().st_size)
+    write_inventory(path, broker(1))
+
+    with pytest.raises(Refused, match="could not be read again"):
+        write_inventory(path, attrs.evolve(broker(1), broker_id=10))
+
+    assert read_inventory(path) == broker(1)

@@ -2,9 +2,10 @@
 
 import itertools
 
+import attrs
 import pytest
 
-from quorate.metadata import system
+from quorate.metadata import bounded_json, system
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
 from quorate.metadata.records import FeatureLevelRecord, RemoveTopicRecord
@@ -185,3 +186,16 @@ async def test_an_unusable_state_file_is_refused_and_kept(cluster, old, new):
     with pytest.raises(Refused, match="not the state file"):
         await demoter(cluster, 2).run()
     assert cluster.state_file.read_text() == damaged
+
+
+async def test_a_demotion_whose_state_could_not_be_read_again_changes_nothing(cluster, monkeypatch):
+    monkeypatch.setattr(bounded_json, "MAX_BYTES", 100)
+    before = cluster.state.image
+    marking = attrs.evolve(demoter(cluster, 1), mark=True)
+
+    for attempt in (marking.preview, marking.run):
+        with pytest.raises(Refused, match="could not be read again"):
+            await attempt()
+
+    assert cluster.state.image is before
+    assert not cluster.state_file.exists()

@@ -8,7 +8,7 @@ import pytest
 from trio.testing import MockClock
 
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
-from quorate.metadata import system
+from quorate.metadata import bounded_json, system
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.protocol.configs import DescribeConfigsRequest
@@ -336,3 +336,16 @@ def test_a_lock_file_that_its_holder_has_deleted_grants_no_lock(
         with pytest.raises(Refused, match="already running"), locked(path):
             pass
         assert (tmp_path / "drain.json.lock").exists() == has_successor
+
+
+async def test_a_drain_whose_state_could_not_be_read_again_changes_nothing(
+    autojump_clock: MockClock, cluster: LaggingCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bounded_json, "MAX_WEIGHT", 100)
+    before = cluster.state.image
+
+    with pytest.raises(Refused, match="too many values"):
+        await cluster.drain(1, throttle=RATE)
+
+    assert cluster.state.image is before
+    assert not [*cluster.state_file.parent.iterdir()]
