@@ -4,7 +4,9 @@ A storm's responses are decoded after the measurement, because the driver shares
 """
 
 import functools
+import re
 import struct
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -17,10 +19,12 @@ from benchmarks.controllers.channel import Prepared
 from benchmarks.controllers.clock import Figures
 from benchmarks.controllers.partitions import PARTITION_CHANGE, Partition
 from benchmarks.controllers.phases import check_partitions, together
+from benchmarks.controllers.quorums import Quorate
 from benchmarks.load import LoadFailed
 from benchmarks.peers.warm_up import CpuMeter, CpuTime
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.brokers import AllocateProducerIdsRequest
+from quorate.metadata.protocol.brokers import AllocateProducerIdsRequest, BrokerHeartbeatRequest
+from quorate.metadata.protocol.raft import FetchRequest, FetchSnapshotRequest
 
 COLD_START: Final = "cold-start"
 IDLE: Final = "idle"
@@ -28,6 +32,14 @@ _SMALL_STORM_PARTITIONS: Final = 5_000
 _SMALL_REQUEST: Final = 5
 _SHUTDOWN_HEARTBEAT_S: Final = 0.05
 """The interval of a Kafka broker that waits for the permission to shut down."""
+_KAFKA_TIMEOUTS_S: Final = {
+    FetchRequest.api_key: 2,
+    FetchSnapshotRequest.api_key: 2,
+    BrokerHeartbeatRequest.api_key: 2,
+}
+"""The defaults of controller.quorum.request.timeout.ms and broker.heartbeat.interval.ms, which a broker applies."""
+_REGISTRATION_CHANGE: Final = re.compile(rb"(?=\x01\x11.(.{12}))", re.DOTALL)
+"""The start of a BrokerRegistrationChangeRecord. The group has the broker's id and epoch."""
 
 Exchanges = list[tuple[Prepared, bytes]]
 """Requests with their responses."""
@@ -223,17 +235,34 @@ async def _restart(swarm: Swarm, id: int) -> None:
 
 
 async def cold_start(swarm: Swarm, sizes: Sizes) -> Figures:
-    """Starts the controllers of a stopped cluster, and then all brokers. It counts the leader's whole process."""
+    """Starts the controllers of a stopped cluster, and then all brokers. It counts the leader's whole process.
+
+    With Quorate's controllers, it fails if a Kafka broker would time out or is fenced. Kafka's are only measured.
+    """
+    is_judged = isinstance(swarm.quorum.side, Quorate)
     began = trio.current_time()
     await swarm.quorum.start(swarm.quorum.voters)
     async with swarm.active():
+        swarm.controllers.timeouts_s = _KAFKA_TIMEOUTS_S if is_judged else {}
         await swarm.start_brokers()
         await swarm.flush()
         figures = _figures(swarm, CpuMeter().read(swarm.leader_pid), began, 1)
+    if is_judged:
+        _check_unfenced_once(swarm)
     swarm.replay()
     if (led := sum(swarm.partitions.leaderships[id] for id in swarm.brokers)) != sizes.partitions:
         raise LoadFailed(f"only {led:,} of {sizes.partitions:,} partitions have a leader")
     return figures
+
+
+def _check_unfenced_once(swarm: Swarm) -> None:
+    """Reads the log, because a heartbeat ends a fence, and its response then does not show it."""
+    changes = Counter(
+        _REGISTRATION_CHANGE.findall(b"".join(received.records for received in swarm.reader.received))
+    )
+    for id, epoch in swarm.epochs().items():
+        if (count := changes[struct.pack(">iq", id, epoch)]) != 1:
+            raise LoadFailed(f"broker {id} was fenced: its registration has changed {count} times")
 
 
 class Load(NamedTuple):

@@ -1,11 +1,13 @@
 """Connections to the controllers, for requests that are encoded in advance and responses that need no decoding."""
 
+import math
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 import attrs
 import trio
 
+from benchmarks.load import LoadFailed
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request, has_error
@@ -44,6 +46,8 @@ class Controllers:
 
     ports: Mapping[int, int]
     leader: int
+    timeouts_s: Mapping[int, float] = attrs.field(factory=dict, init=False)
+    """By API key: the time after which a request without a response fails the load."""
     _channels: list[Channel] = attrs.field(factory=list, init=False)
 
     def channel(self) -> Channel:
@@ -80,9 +84,14 @@ class Channel:
     async def attempt(self, request: Prepared, node: int | None = None) -> bytes | None:
         """The response of a node, by default of the leader; None: the connection failed."""
         async with self._lock:
-            response = None
+            response, timeout_s = None, self._controllers.timeouts_s.get(request.api_key, math.inf)
             try:
-                response = await self._exchange(request.frame, node or self._controllers.leader)
+                with trio.fail_after(timeout_s):
+                    response = await self._exchange(request.frame, node or self._controllers.leader)
+            except trio.TooSlowError:
+                raise LoadFailed(
+                    f"a {APIS[request.api_key].name} request took more than {timeout_s} s"
+                ) from None
             except OSError, trio.BrokenResourceError:
                 return None
             finally:

@@ -47,7 +47,7 @@ class Quorum:
         rng = random.Random()
         self.voters = voters
         self.settings = {**_SETTINGS, **settings}
-        self._side = side
+        self.side = side
         self.directory = directory
         self.cluster_id = uuid_to_text(random_uuid(rng))
         with HeldPorts() as held:
@@ -68,7 +68,7 @@ class Quorum:
 
     async def format(self, ids: Sequence[int], side: Side | None = None) -> None:
         """Formats controllers of the quorum's own side, or of another one."""
-        self.nodes.update(zip(ids, await (side or self._side).format(self, ids), strict=True))
+        self.nodes.update(zip(ids, await (side or self.side).format(self, ids), strict=True))
 
     async def start(self, ids: Sequence[int]) -> None:
         for id in ids:

@@ -1,13 +1,17 @@
 """`benchmarks brokers`: its loads run on real controllers, a failed load is noticed, and its tables are right."""
 
 import pytest
+import trio
 
 from benchmarks.__main__ import BENCHMARKS, parse
-from benchmarks.brokers import options, report, rounds
+from benchmarks.brokers import loads, options, report, rounds
 from benchmarks.brokers.loads import LOADS
 from benchmarks.brokers.swarm import Swarm
+from benchmarks.controllers.channel import Channel
 from benchmarks.load import LoadFailed
 from benchmarks.options import InvalidOptions
+from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
+from quorate.metadata.protocol.raft import FetchRequest
 
 SMALL = "--sides quorate --brokers 4 --partitions 100 --restarts 2 --seconds 1 --times 1"
 
@@ -45,6 +49,41 @@ async def test_a_storm_whose_changes_are_rejected_fails(tmp_path, monkeypatch):
         flatten_subgroups=True,
     ):
         await rounds.run(tmp_path, options.plan(_arguments(f"{SMALL} --loads small-storm")))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("late", "message"),
+    [
+        (None, "broker 102 was fenced"),
+        pytest.param(FetchRequest, "a Fetch request took more than 2 s", marks=pytest.mark.full),
+        (BrokerHeartbeatRequest, "a BrokerHeartbeat request took more than 2 s"),
+    ],
+)
+async def test_a_cold_start_fails_at_a_timeout_or_a_fence(tmp_path, monkeypatch, late, message):
+    start_brokers, exchange = Swarm.start_brokers, Channel._exchange
+
+    async def unanswered(channel, frame, node):
+        if int.from_bytes(frame[4:6]) == late.api_key:
+            await trio.sleep_forever()
+        return await exchange(channel, frame, node)
+
+    async def disturbed(swarm):
+        if late is not None:
+            monkeypatch.setattr(Channel, "_exchange", unanswered)
+        await start_brokers(swarm)
+        swarm.serving.clear()  # so that no heartbeat sees the fence
+        await swarm.brokers[102].fence()
+        await swarm.brokers[102].unfence()
+
+    async def cold_start(swarm, sizes):
+        monkeypatch.setattr(Swarm, "start_brokers", disturbed)
+        return await loads.cold_start(swarm, sizes)
+
+    monkeypatch.setitem(LOADS, "cold-start", LOADS["cold-start"]._replace(run=cold_start))
+    with pytest.raises(ExceptionGroup) as caught:
+        await rounds.run(tmp_path, options.plan(_arguments(f"{SMALL} --loads cold-start")))
+    assert caught.group_contains(LoadFailed, match=message)
 
 
 def test_the_tables_have_medians_ranges_and_ratios():
