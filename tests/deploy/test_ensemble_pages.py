@@ -114,6 +114,7 @@ def test_a_member_is_inspected_reset_replaced_and_removed(hosts: Hosts) -> None:
     hosts.stop(3)
     hosts.configure(4, member_id=3)
     hosts.start(4)
+    hosts.follow(4, [_repeated(Step("quorate quorum status --bootstrap zk1:2888 | grep '^3 *observer'", ""))])
     hosts.follow(4, steps_of("ensemble.md", "Replace a host"))
     _check_serves(hosts, 4)
 
