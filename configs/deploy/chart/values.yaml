@@ -51,8 +51,7 @@ storage:
 # The names of claims that an earlier installation has left, and beside which an empty cluster may start.
 ignoredClaims: []
 # The default is half a core, and 1Gi for a controller or 2Gi for an ensemble member.
-# The chart limits an ensemble's tree to 512 MiB, so that clients get QUOTAEXCEEDED before a pod runs out of memory. If you
-# raise quorate.tree.max.bytes by 1 GiB, give the members 2 GiB more memory, and the backup job 4 GiB more.
+# An ensemble needs more memory if you raise quorate.tree.max.bytes (docs/kubernetes.md#install-an-ensemble).
 resources: {}
 
 tls:
