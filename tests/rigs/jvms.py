@@ -41,12 +41,12 @@ class _OnJava17(Release):
 
 def release_with_sasl(version: str) -> Release:
     """Like `release`, for brokers that log in to each other. Before 3.9.1 they cannot do that on Java 25."""
-    found = release(version)
+    kafka = release(version)
     if tuple(map(int, version.split("."))) >= (3, 9, 1):
-        return found
+        return kafka
     if shutil.which(JAVA_17) is None:
         raise RuntimeError(f"Kafka {version} with SASL needs Java 17: link its `java` into PATH as {JAVA_17}")
-    return _OnJava17(version, found.class_path)
+    return _OnJava17(version, kafka.class_path)
 
 
 def _cached(name: str, made_from: str) -> pathlib.Path:
