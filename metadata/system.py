@@ -42,6 +42,7 @@ _PR_SET_CHILD_SUBREAPER: Final = 36
 _COERCED_LOCALES: Final = (b"C.UTF-8", b"C.utf8", b"UTF-8")
 _PS_TIMEOUT_S: Final = 10
 _OWN_DESCRIPTORS: Final = "/proc/self/fd"
+_SHARED_MEMORY: Final = "/dev/shm"
 
 
 def unsupported() -> str | None:
@@ -220,9 +221,12 @@ def memory_file(content: bytes) -> Iterator[str]:
 
 
 def _memory_descriptor() -> int | None:
-    if _is_linux() and hasattr(os, "memfd_create") and os.path.isdir(_OWN_DESCRIPTORS):
+    if _is_linux() and os.path.isdir(_OWN_DESCRIPTORS):
         with contextlib.suppress(OSError):  # a sandbox may forbid it
-            return os.memfd_create("quorate")
+            if hasattr(os, "memfd_create"):
+                return os.memfd_create("quorate")
+            # A Python that was built for an old C library lacks it, as conda-forge's does. This file has no name either.
+            return os.open(_SHARED_MEMORY, os.O_TMPFILE | os.O_EXCL | os.O_WRONLY, 0o600)
     return None
 
 

@@ -198,6 +198,7 @@ def temporary(request, monkeypatch, tmp_path):
         monkeypatch.setattr(system, "_OWN_DESCRIPTORS", str(tmp_path / "missing"))
     elif request.param == "no memfd_create":
         monkeypatch.delattr(os, "memfd_create", raising=False)
+        monkeypatch.setattr(system, "_SHARED_MEMORY", str(tmp_path / "missing"))
     else:
         monkeypatch.setattr(os, "memfd_create", failing(errno.EPERM), raising=False)
     return tmp_path
@@ -215,6 +216,13 @@ def test_a_memory_file_is_on_no_disk_and_leaves_nothing_behind(temporary, read):
 
     assert list(temporary.iterdir()) == []
     assert set(threading.enumerate()) <= threads
+
+
+def test_a_python_without_memfd_create_has_a_memory_file_that_can_be_read_twice(monkeypatch):
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    with system.memory_file(b"key") as path:
+        assert os.stat(path).st_nlink == 0
+        assert [pathlib.Path(path).read_bytes() for _ in range(2)] == [b"key", b"key"]
 
 
 def test_openssl_reads_a_key_and_its_certificate_from_memory_files(temporary):
