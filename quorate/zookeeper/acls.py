@@ -66,8 +66,9 @@ def permits(acl: tuple[Acl, ...], permissions: int, identities: Iterable[Identit
     """Whether the ACL grants any of `permissions` to any of the identities."""
     if acl is OPEN or not acl:
         return True
+    wanted = int(permissions)  # `&` of a flag costs several calls
     for entry in acl:
-        if not entry.permissions & permissions:
+        if not entry.permissions & wanted:
             continue
         if entry.scheme == "world":
             return True
