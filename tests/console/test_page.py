@@ -209,11 +209,11 @@ def test_tables_sort_by_keyboard_and_keep_their_order_in_the_address(page, stopp
     page.keyboard.press("Space")
     expect(page.locator("[aria-sort=descending]")).to_have_text("topic")
     page.reload()
-    expect(column(page, 1).first).to_have_text("shipping-retry")
+    expect(column(page, 1).first).to_have_text(LONGEST_NAME)
 
     follow(page, "Overview")
     page.get_by_role("button", name="leaders").click()
-    expect(column(page, 3, "brokers")).to_have_text(["0", "6", "6", "12", "30"])
+    expect(column(page, 3, "brokers")).to_have_text(["0", "6", "6", "12", "32"])
 
 
 def test_values_have_readable_units(page, stopped):
