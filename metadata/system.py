@@ -225,7 +225,7 @@ def _memory_descriptor() -> int | None:
         with contextlib.suppress(OSError):  # a sandbox may forbid it
             if hasattr(os, "memfd_create"):
                 return os.memfd_create("quorate")
-            # A Python that was built for an old C library lacks it, as conda-forge's does. This file has no name either.
+            # A Python that was built for an old C library lacks it, as that of conda-forge does.
             return os.open(_SHARED_MEMORY, os.O_TMPFILE | os.O_EXCL | os.O_WRONLY, 0o600)
     return None
 
