@@ -3,8 +3,8 @@ data.
 
 Files `<base offset>.log`, each a sequence of (prefix, batch); see `layout`. Disk space is allocated ahead in steps, so
 that a full disk is detected between batches and not inside one. The newest batches are also kept in memory, because
-followers fetch those. Only the newest segments stay open; the others are opened for each read. `recovery` opens the
-log, `snapshot_files` handles snapshots.
+followers fetch those, and so are the last that were read. Only the newest segments stay open; the others are opened
+for each read. `recovery` opens the log, `snapshot_files` handles snapshots.
 
 Two threads use it: the owner, and a worker in `flush` (or in a snapshot writer's `finish`). One lock guards their
 shared state; it is never held during a system call.
@@ -92,6 +92,8 @@ class SegmentedLog:
         self._roll_early = False
         """Most of the active segment is below the log start: the next batch starts a new one."""
         self._tail = BatchRun()
+        self._older = BatchRun()
+        """The batches that were last read from the files. After a restart, all brokers may fetch the same ones."""
         self._probe = TailProbe()
         self._next_checked = 0
         self._snapshots = SnapshotReader(files, directory)
@@ -310,6 +312,7 @@ class SegmentedLog:
             last.truncate(position, end)
         self._segments = remaining
         self._tail.truncate_to(end)
+        self._older.clear()
         self._forget_unflushed(end)
 
     def _forget_unflushed(self, end: Offset) -> None:
@@ -330,8 +333,23 @@ class SegmentedLog:
         tail_start = self._tail.start
         if tail_start is not None and start >= tail_start:
             return self._tail.read(start, end, max_bytes, max_batches)
+        older, unread = self._older, start
+        if older and older.batches[0].base_offset <= start < older.batches[-1].end_offset:
+            batches, unread = older.read(start, end, max_bytes, max_batches), older.batches[-1].end_offset
+            is_full = len(batches) in (0, max_batches) or batches[-1].end_offset < unread
+            if is_full or unread >= min(end, self._history.end_offset):
+                return batches
+        elif older and start != older.batches[-1].end_offset:
+            older.clear()
         with self._failing("Reading the log", self._directory):
-            return self._read_files(start, end, max_bytes, max_batches)
+            added = self._read_files(unread, end, max_bytes, max_batches)
+        if unread == start and not added:
+            return []
+        for batch in added:
+            older.append(batch)
+        batches = older.read(start, end, max_bytes, max_batches)
+        older.shrink(self._config.tail_cache_bytes, self._config.tail_cache_batches)
+        return batches
 
     def _read_files(self, start: Offset, end: Offset, max_bytes: int, max_batches: int) -> list[RecordBatch]:
         first = bisect_right(self._segments, start, key=_BASE) - 1
@@ -394,6 +412,7 @@ class SegmentedLog:
         self._add_snapshot(snapshot)
         self._history.on_reset(snapshot_id.offset)
         self._tail.clear()
+        self._older.clear()
         self._forget_unflushed(snapshot_id.offset)
 
     def drop_prefix(self, start: Offset, snapshots: Sequence[OffsetAndEpoch]) -> None:
@@ -422,6 +441,7 @@ class SegmentedLog:
         # After a restart the log may start earlier, at its oldest segment: harmless.
         self._history.on_drop(max(start, self._history.start))
         self._tail.drop_below(start)
+        self._older.drop_below(start)
         with self._failing("Reserving disk space", self._directory):
             self.reserve.ensure()
 
