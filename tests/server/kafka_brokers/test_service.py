@@ -27,7 +27,7 @@ from quorate.server.kafka_brokers.service import (
 )
 from quorate.server.kafka_brokers.snapshots import KafkaSnapshots
 from tests.paper.rig import KEYS, CoreRig
-from tests.raft.log.building import batch, snapshot_batches
+from tests.raft.log.building import batch, row, snapshot_batches
 from tests.server.kafka_brokers.fetch_rig import (
     BROKER,
     ID,
@@ -406,3 +406,12 @@ async def test_a_position_outside_the_snapshot_gets_position_out_of_range(
         await sent.answered.wait()
         part = sent.answer.topics[0].partitions[0]
         assert (part.error_code, part.unaligned_records) == (ErrorCode.position_out_of_range, b"")
+
+
+def test_brokers_share_the_joined_batches_only_if_they_fetch_the_same_ones() -> None:
+    cache, batches = fetch.KafkaBatches(), row(3)
+    rewritten = [*batches[:2], *row(1, base=4, epoch=2)]
+
+    assert cache.joined((*batches,)) is cache.joined((*batches,))
+    for fetched in (rewritten, batches, batches[1:], batches[:2], []):
+        assert cache.joined(fetched) == fetch.KafkaBatches().joined(fetched)
