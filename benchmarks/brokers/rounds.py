@@ -9,7 +9,7 @@ import functools
 import gc
 import pathlib
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -105,15 +105,21 @@ async def _warm_up(swarm: Swarm, plan: Plan, loads: Sequence[str]) -> None:
     await warm_up(run_round, functools.partial(CpuMeter().read, swarm.leader_pid), limit_s=plan.warm_up_s)
 
 
-async def measure(swarm: Swarm, load: str, sizes: Sizes) -> Figures:
-    gc.disable()  # a collection of the driver's partitions would stall all brokers
+@contextlib.contextmanager
+def _without_collections() -> Iterator[None]:
+    """A collection of the driver's partitions would stall all brokers."""
+    gc.disable()
     try:
-        with within(_WITHIN_S, load):
-            async with swarm.active():
-                await swarm.synchronize()
-                figures = await LOADS[load].run(swarm, sizes)
+        yield
     finally:
         gc.enable()
+
+
+async def measure(swarm: Swarm, load: str, sizes: Sizes) -> Figures:
+    with _without_collections(), within(_WITHIN_S, load):
+        async with swarm.active():
+            await swarm.synchronize()
+            figures = await LOADS[load].run(swarm, sizes)
     return figures
 
 
@@ -125,5 +131,6 @@ async def _cold_start(directory: pathlib.Path, plan: Plan, side: Side) -> Figure
                 await earlier.synchronize()
             await earlier.quorum.kill(earlier.quorum.voters)
             async with open_swarm(earlier.quorum, list(earlier.brokers)) as swarm:
-                figures = await LOADS[COLD_START].run(swarm, plan.sizes)
+                with _without_collections():
+                    figures = await LOADS[COLD_START].run(swarm, plan.sizes)
     return figures

@@ -13,7 +13,8 @@ from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request, has_error
 from quorate.network.ports import LOOPBACK
 
-_READ_BYTES: Final = 64 * 1024
+_READ_BYTES: Final = 1024 * 1024
+"""A large response must not need many turns of the driver, each of which serves all its brokers."""
 _RETRIABLE: Final = (ErrorCode.not_controller, ErrorCode.request_timed_out)
 
 
