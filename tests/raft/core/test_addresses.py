@@ -357,12 +357,14 @@ def test_an_observer_learns_the_leaders_new_directory_id_after_a_kafka_node_has_
         rig.step(ResponseReceived(next_fetch(rig).correlation, response))
 
     refer(None)
+    assert rig.core.leader_and_epoch.directory_id == KEYS[3].directory_id
     for reported, expected in ((new_disk, KEYS[3].directory_id), (None, new_disk)):
         request = next_fetch(rig)
         assert request.peer.replica.directory_id == expected
         fail(rig, request, PeerFailure.WRONG_REPLICA)
         refer(reported)
     assert next_fetch(rig).peer.replica.directory_id == new_disk
+    assert rig.core.leader_and_epoch.directory_id == new_disk
 
 
 def test_a_restarted_voter_follows_a_leader_that_its_log_lacks_once_a_peer_reports_the_address() -> None:
