@@ -209,25 +209,22 @@ def memory_file(content: bytes) -> Iterator[str]:
 
     The fallback is a named pipe, in which a reader cannot seek.
     """
-    fd = _memory_descriptor()
-    if fd is None:
-        with _named_pipe(content) as path:
-            yield path
-        return
-    with open(fd, "wb") as file:
-        file.write(content)
-        file.flush()
-        yield f"{_OWN_DESCRIPTORS}/{fd}"
+    with contextlib.ExitStack() as stack:
+        path = None
+        if _is_linux() and os.path.isdir(_OWN_DESCRIPTORS):
+            with contextlib.suppress(OSError):  # a sandbox may forbid it, or the shared memory may be full
+                stack.callback(os.close, fd := _memory_descriptor())
+                with open(fd, "wb", closefd=False) as file:
+                    file.write(content)
+                path = f"{_OWN_DESCRIPTORS}/{fd}"
+        yield path or stack.enter_context(_named_pipe(content))
 
 
-def _memory_descriptor() -> int | None:
-    if _is_linux() and os.path.isdir(_OWN_DESCRIPTORS):
-        with contextlib.suppress(OSError):  # a sandbox may forbid it
-            if hasattr(os, "memfd_create"):
-                return os.memfd_create("quorate")
-            # A Python that was built for an old C library lacks it, as that of conda-forge does.
-            return os.open(_SHARED_MEMORY, os.O_TMPFILE | os.O_EXCL | os.O_WRONLY, 0o600)
-    return None
+def _memory_descriptor() -> int:
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create("quorate")
+    # A Python that was built for an old C library lacks it, as that of conda-forge does.
+    return os.open(_SHARED_MEMORY, os.O_TMPFILE | os.O_EXCL | os.O_WRONLY, 0o600)
 
 
 @contextlib.contextmanager

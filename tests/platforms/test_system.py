@@ -190,12 +190,14 @@ def test_the_holder_of_a_lock_is_found(tmp_path):
         assert (found, system.lock_holder(lock.fileno())) == (holder.pid, None)
 
 
-@pytest.fixture(params=["no memfd_create", "memfd_create forbidden", "no /proc"])
+@pytest.fixture(params=["no memfd_create", "memfd_create forbidden", "no /proc", "full"])
 def temporary(request, monkeypatch, tmp_path):
     """The directory for temporary files, on a system that has no file in memory."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     if request.param == "no /proc":
         monkeypatch.setattr(system, "_OWN_DESCRIPTORS", str(tmp_path / "missing"))
+    elif request.param == "full":
+        monkeypatch.setattr(system, "_memory_descriptor", lambda: os.open("/dev/full", os.O_WRONLY))
     elif request.param == "no memfd_create":
         monkeypatch.delattr(os, "memfd_create", raising=False)
         monkeypatch.setattr(system, "_SHARED_MEMORY", str(tmp_path / "missing"))
