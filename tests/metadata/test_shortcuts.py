@@ -164,7 +164,13 @@ def reads_after_a_truncation(directory):
 
 
 def test_the_newest_batches_in_memory_equal_those_in_the_files(tmp_path_factory):
-    with patch.object(BatchRun, "append"), patch.object(BatchRun, "read", side_effect=AssertionError):
+    def read_files(log, start, end, max_bytes, max_batches=sys.maxsize):
+        return log._read_files(start, end, max_bytes, max_batches)
+
+    with (
+        patch.object(SegmentedLog, "read", read_files),
+        patch.object(BatchRun, "read", side_effect=AssertionError),
+    ):
         from_files = reads_after_a_truncation(tmp_path_factory.mktemp("plain"))
     with patch.object(SegmentedLog, "_read_files", side_effect=AssertionError):
         from_memory = reads_after_a_truncation(tmp_path_factory.mktemp("cached"))

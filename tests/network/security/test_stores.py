@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import os
 import ssl
 
 import attrs
@@ -288,7 +289,7 @@ def test_unusable_store_is_rejected_with_its_cause(
     tmp_path, monkeypatch, through, store, content, lines, words
 ):
     if through == "pipe":  # as on macOS, where OpenSSL's own error is lost
-        monkeypatch.setattr(system, "_memory_descriptor", lambda: None)
+        monkeypatch.setattr(system, "_OWN_DESCRIPTORS", os.devnull)
 
     with pytest.raises(TlsConfigError) as refusal:
         context(settings(tmp_path, lines, **{store: content}), serves=False)
