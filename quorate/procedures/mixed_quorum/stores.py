@@ -63,7 +63,7 @@ def unread_stores(config: ControllerConfig, kafka: Mapping[int, Texts]) -> Itera
         yield Incompatibility(
             "own-stores",
             VoterSeverity.UNKNOWN,
-            f"The CAs and issuers in {', '.join(paths)} on Kafka {node_names('controller', ids)}.",
+            f"The CAs and issuers in {', '.join(paths)} on Kafka {node_names('controller', ids)} are unknown.",
             why="the hosts use the same paths, as is usual, so only this host's files could be read",
             remedy="go on if all controllers have the same CAs. If you are unsure, run `keytool -list -v` on each host",
         )

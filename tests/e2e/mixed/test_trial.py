@@ -55,7 +55,8 @@ class Reader:
         self._saved = re.findall(r"^  (quorate .*)$", self._terminal.output, re.MULTILINE)
         await self._kafka.stop()
         await self._follow(self._with_own_paths(take_over))
-        assert "warning" not in self._terminal.output
+        # The controllers share their truststore, which therefore cannot be compared.
+        assert not re.search(r"warning: (?!The CAs and issuers)", self._terminal.output)
         ours = await self._start_controller(self._with_own_paths(start))
         await self._follow(watch)
         await self._move_leader(move, Kind.QUORATE)

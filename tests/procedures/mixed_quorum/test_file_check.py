@@ -179,5 +179,5 @@ async def test_a_store_of_this_host_does_not_count_as_that_of_another_controller
     async with kafka.serving():
         ran = await run_beside(run, *CHECK, path, *files)
 
-    unchecked = f"Not checked: The CAs and issuers in {tmp_path / of_71} on Kafka controller 71."
+    unchecked = f"Not checked: The CAs and issuers in {tmp_path / of_71} on Kafka controller 71 are unknown."
     assert (ran.code, ran.out.count("Not checked"), unchecked in ran.out) == (0, is_unchecked, is_unchecked)
