@@ -117,8 +117,6 @@ AUDIT_LOG: Final = "quorate.audit.log.file"
 _DYNAMIC: Final = "dynamic "
 """In `Texts`, the prefix of a dynamic config."""
 _TLS_IN_USE: Final = ("TLSv1.2", "TLSv1.3")
-OBSERVED_REPORT: Final = "quorate.observed.mixed.quorum"
-"""The config name under which a Quorate controller publishes its `NodeReport`."""
 
 
 @attrs.frozen(kw_only=True)
@@ -219,7 +217,7 @@ class NodeReport:
     """Its report of the brokers that have not reached it."""
 
     def text(self) -> str:
-        """Returns the value of `OBSERVED_REPORT`, which has no secrets."""
+        """Returns the value of `observations.NODE_REPORT`, which has no secrets."""
         findings = None if self.findings is None else [finding.document() for finding in self.findings]
         settings = attrs.asdict(self.settings.without_secrets())
         return json.dumps(

@@ -19,7 +19,6 @@ import trio
 from quorate.controller.config import ControllerConfig
 from quorate.controller.findings import HealthProblem
 from quorate.controller.mixed.compared_settings import (
-    OBSERVED_REPORT,
     ComparedSettings,
     NodeReport,
     described_texts,
@@ -33,6 +32,7 @@ from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeCo
 from quorate.network.addresses import Address
 from quorate.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
 from quorate.network.failures import FailureKind
+from quorate.server.observations import NODE_REPORT
 from quorate.server.queries.cluster import CONTROLLERS
 
 _RETRY_INTERVAL_MS: Final = 5_000
@@ -292,7 +292,7 @@ async def _ask_on(config: ControllerConfig, connection: Connection, node_id: Nod
     is_kafka = connection.is_to_kafka_controller
     if connection.version_of(DescribeConfigsRequest.api_key) is None:
         return SettingsReply(is_kafka)
-    request = settings_request(node_id, None if is_kafka else (OBSERVED_REPORT,))
+    request = settings_request(node_id, None if is_kafka else (NODE_REPORT.key,))
     try:
         response = await connection.call(request, config.request_timeout_ms)
     except CallFailed:
@@ -309,8 +309,8 @@ def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool
     """Parses a controller's DescribeConfigs result."""
     if is_kafka:
         return SettingsReply(is_kafka, ComparedSettings.of(node_id, described_texts(result)))
-    reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]
-    if not reports:
+    text = NODE_REPORT.read({config.name: config.value for config in result.configs})
+    if not text:
         return SettingsReply(is_kafka)
-    report = NodeReport.parse(reports[0])
+    report = NodeReport.parse(text)
     return SettingsReply(is_kafka, report.settings, report.is_yielding, lockout=report.lockout)

@@ -13,6 +13,7 @@ from quorate.metadata.protocol.raft import DescribeQuorumRequest, DescribeQuorum
 from quorate.raft.disk.disk_speed import overdue
 from quorate.raft.node import RaftNode
 from quorate.raft.service import RaftService
+from quorate.server.observations import FLUSH_MEDIAN_MS, FLUSH_OVERDUE_MS
 from quorate.server.queries.quorum import describe_quorum_response
 
 
@@ -44,4 +45,5 @@ class QuorumService:
 
     def observed_disk(self) -> dict[str, str]:
         """The speed of this node's disk, as the configs that `quorum status` asks for."""
-        return self._node.flushes.speed.observed(self._node.flush_overdue_ms)
+        median_ms, overdue_ms = self._node.flushes.speed.median_ms, self._node.flush_overdue_ms
+        return FLUSH_MEDIAN_MS.write(median_ms) | FLUSH_OVERDUE_MS.write(overdue_ms)

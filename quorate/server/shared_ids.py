@@ -1,5 +1,4 @@
-"""Detects node ids that a controller and a broker use at the same time, describes these conflicts, and encodes them
-as a read-only config that admin commands read (pure).
+"""Detects node ids that a controller and a broker use at the same time, and describes these conflicts (pure).
 
 Controllers and brokers share one range of ids: both are replicas of the metadata log, and a broker does not follow
 a leader that has its own id. While that controller leads, the broker is fenced and its partitions have no leader.
@@ -12,28 +11,13 @@ A Kafka process in combined mode is one node, whose controller and broker share 
 conflict therefore concerns only Quorate controllers.
 """
 
-import json
-import re
-from collections.abc import Collection, Iterable, Mapping
-from typing import Final, Protocol, cast
+from collections.abc import Collection, Iterable
+from typing import Protocol
 from uuid import UUID
 
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
 from quorate.raft.core.voters import VoterSet
-
-OBSERVED_SHARED_IDS: Final = "quorate.observed.shared.node.ids"
-"""The read-only config in which the active controller reports `shared_ids`; see `read_observed`."""
-OBSERVED_DELAYED_SHUTDOWNS: Final = "quorate.observed.delayed.shutdowns"
-"""The read-only config in which the active controller reports what stopping brokers wait for."""
-OBSERVED_REFUSED_BROKERS: Final = "quorate.observed.refused.brokers"
-"""The read-only config in which the active controller reports rejected broker registrations, with reasons."""
-OBSERVED_METADATA_LAG: Final = "quorate.observed.metadata.lag"
-"""The read-only config in which the active controller reports each broker's metadata offset and lag: `OFFSET MS`."""
-MAX_OBSERVED_BYTES: Final = 32_767
-"""The longest string that every version of DescribeConfigs can carry."""
-_MAX_PROBLEM_CHARACTERS: Final = 2_000
-_NODE_ID: Final = re.compile(r"-?[0-9]{1,10}")
 
 
 def controller_sharing_id(
@@ -130,31 +114,3 @@ def first_address(listeners: Iterable[HasAddress]) -> str:
         (str(Endpoint(listener.name, listener.host, listener.port)) for listener in listeners),
         "an unknown address",
     )
-
-
-def observed(problems: Mapping[int, str]) -> str:
-    """Encodes the problems as a JSON config value. If not all fit, it keeps those with the lowest node ids."""
-    fitting: dict[str, str] = {}
-    size_bytes = 0
-    for node_id in sorted(problems):
-        entry = {str(node_id): problems[node_id][:_MAX_PROBLEM_CHARACTERS]}
-        size_bytes += len(json.dumps(entry))
-        if size_bytes > MAX_OBSERVED_BYTES:
-            break
-        fitting |= entry
-    return json.dumps(fitting)
-
-
-def read_observed(value: str | None) -> dict[int, str]:
-    """The problems by node id. The value comes from another process: whatever `observed` cannot write is ignored."""
-    try:
-        decoded: object = json.loads(value or "{}")
-    except ValueError, RecursionError:
-        return {}
-    if not isinstance(decoded, dict):
-        return {}
-    return {
-        int(key): text[:_MAX_PROBLEM_CHARACTERS]
-        for key, text in cast("dict[str, object]", decoded).items()
-        if _NODE_ID.fullmatch(key) and isinstance(text, str)
-    }

@@ -18,7 +18,6 @@ from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.mixed.compared_settings import (
     AUTHORIZER,
-    OBSERVED_REPORT,
     SUPER_USERS,
     ComparedSettings,
     NodeReport,
@@ -32,6 +31,7 @@ from quorate.raft.core.messages import VoteRequest
 from quorate.raft.messages_codec import request_to_wire
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.server.config.files import parse_properties
+from quorate.server.observations import NODE_REPORT
 from quorate.sim.controllers import SimController
 from quorate.sim.network import CLUSTER_ID
 from quorate.sim.node import SimNode
@@ -134,7 +134,7 @@ class ConfiguredProcess:
         if self._node.is_kafka:
             respond(SettingsReply(is_kafka=True, settings=self.settings))
         else:
-            report = NodeReport.parse(self._mixed.observed()[OBSERVED_REPORT])
+            report = NodeReport.parse(NODE_REPORT.read(self._mixed.observed()))
             respond(SettingsReply(is_kafka=False, settings=report.settings, is_yielding=report.is_yielding))
 
     def deny_vote(self, candidate: SimNode) -> None:

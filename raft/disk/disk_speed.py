@@ -2,16 +2,13 @@
 
 A write waits for the flushes of a majority, but a leader's heartbeats do not wait for flushes. So a slow disk causes
 slow writes without a visible reason. It is reported in the log, in the metrics and, since Kafka's protocol has no field
-for it, as the config `OBSERVED_FLUSH` of this node when a client requests it by name.
-The same goes for a flush that is overdue and still runs (`OBSERVED_OVERDUE`).
+for it, in the configs of `quorate/server/observations.py`. The same goes for a flush that is overdue and still runs.
 """
 
 from statistics import median
 from typing import Final
 
 SLOW_FLUSH: Final = "quorate.slow.flush.ms"
-OBSERVED_FLUSH: Final = "quorate.observed.flush.median.ms"
-OBSERVED_OVERDUE: Final = "quorate.observed.flush.overdue.ms"
 LATENCY_WINDOW: Final = 20
 """The number of flushes in the median. One slow flush has no effect, and a recovery is soon visible."""
 _MIN_SAMPLES: Final = 5
@@ -63,10 +60,6 @@ class DiskSpeed:
         if slow:
             return f"the disk is slow: {verdict(median_ms, self.slow_ms)}"
         return f"the disk is fast again: a flush takes {median_ms} ms"
-
-    def observed(self, overdue_ms: int | None = None) -> dict[str, str]:
-        values = {OBSERVED_FLUSH: self.median_ms, OBSERVED_OVERDUE: overdue_ms}
-        return {name: str(value) for name, value in values.items() if value is not None}
 
 
 def is_slow(median_ms: int | None, slow_ms: int) -> bool:

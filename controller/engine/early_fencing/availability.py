@@ -6,9 +6,6 @@ import enum
 from collections.abc import Mapping
 from typing import Final
 
-OBSERVED_EARLY_FENCING: Final = "quorate.observed.early.fencing"
-"""The read-only config in which the active controller reports each broker's `Availability`."""
-
 
 class Availability(enum.StrEnum):
     """Whether early fencing applies to a broker, or why not. The values appear in JSON output and in metric labels."""

@@ -54,11 +54,8 @@ from quorate.metadata.protocol.raft import (
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 from quorate.network.connection import Failure, FailureKind
-from quorate.raft.disk.disk_speed import (
-    OBSERVED_FLUSH,
-    OBSERVED_OVERDUE,
-    SLOW_FLUSH,
-)
+from quorate.raft.disk.disk_speed import SLOW_FLUSH
+from quorate.server.observations import FLUSH_MEDIAN_MS, FLUSH_OVERDUE_MS
 from quorate.server.reported_quorums import (
     DESCRIBE_QUORUM,
     ReportedQuorum,
@@ -555,7 +552,7 @@ def _addresses(response: DescribeQuorumResponse) -> dict[int, Address]:
 
 def flush_times_request(node_id: int) -> DescribeConfigsRequest:
     """Builds the request for a node's flush times. A response also shows that the node is running."""
-    return node_configs_request(node_id, SLOW_FLUSH, OBSERVED_FLUSH, OBSERVED_OVERDUE)
+    return node_configs_request(node_id, SLOW_FLUSH, FLUSH_MEDIAN_MS.key, FLUSH_OVERDUE_MS.key)
 
 
 def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) -> Replica:
@@ -563,10 +560,10 @@ def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) 
     if isinstance(response, Failure):
         return replica if replica.error else attrs.evolve(replica, not_asked=response.text)
     values = {config.name: config.value for result in response.results for config in result.configs}
-    median, slow = values.get(OBSERVED_FLUSH), values.get(SLOW_FLUSH)
+    slow = values.get(SLOW_FLUSH)
     return attrs.evolve(
         replica,
-        flush_median_ms=int(median) if median else None,
+        flush_median_ms=FLUSH_MEDIAN_MS.read(values),
         flush_slow_ms=int(slow) if slow else None,
-        disk_stalled=OBSERVED_OVERDUE in values,
+        disk_stalled=FLUSH_OVERDUE_MS.read(values) is not None,
     )

@@ -9,10 +9,9 @@ A full ISR proves nothing either, because an idle partition keeps it. Two observ
 """
 
 import contextlib
-import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Set
-from typing import Final, NamedTuple
+from typing import Final
 
 import attrs
 import trio
@@ -29,7 +28,7 @@ from quorate.metadata.protocol.offsets import LATEST, offsets_request
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest
 from quorate.network.addresses import Address, parse_server
 from quorate.network.failures import Failure
-from quorate.server.shared_ids import OBSERVED_METADATA_LAG, read_observed
+from quorate.server.observations import METADATA_LAGS, MetadataLag, Observation
 
 STALLED_MS: Final = 10_000
 _WAIT_MS: Final = STALLED_MS + 5_000
@@ -37,14 +36,6 @@ _POLL_S: Final = 0.5
 _WATCH_S: Final = 3.0
 """It exceeds a fetcher's backoff after an error, which is one second by default."""
 _MAX_PARTITIONS: Final = 20_000
-_LAG: Final = re.compile(r"(-?[0-9]{1,19}) ([0-9]{1,19})")
-
-
-class MetadataLag(NamedTuple):
-    """The offset that a broker has applied, and for how long its heartbeats have shown it behind."""
-
-    offset: int
-    ms: int
 
 
 @attrs.frozen(kw_only=True)
@@ -63,7 +54,7 @@ class Replication:
         return any(leader in self.stuck.get(id, ()) and self.sources.get(id) for id in self.applying)
 
 
-async def read_observations(session: Session, quorum: QuorumView | None, key: str) -> dict[int, str]:
+async def read_observations[T](session: Session, quorum: QuorumView | None, observation: Observation[T]) -> T:
     """Returns the active controller's report on each broker, or nothing if it is out of reach or has no such report."""
     voters = quorum.voters if quorum else ()
     leader = {
@@ -71,16 +62,12 @@ async def read_observations(session: Session, quorum: QuorumView | None, key: st
         for voter in voters
         if voter.leads and voter.kind and voter.address and voter.id is not None
     }
-    responses = await session.call_each(leader, lambda id: node_configs_request(id, key))
-    return read_observed((described(responses.popitem()[1]) or {}).get(key)) if responses else {}
+    responses = await session.call_each(leader, lambda id: node_configs_request(id, observation.key))
+    return observation.read(described(next(iter(responses.values()), None)) or {})
 
 
-async def read_metadata_lags(session: Session, quorum: QuorumView | None) -> dict[int, MetadataLag]:
-    return {
-        id: MetadataLag(*map(int, match.groups()))
-        for id, text in (await read_observations(session, quorum, OBSERVED_METADATA_LAG)).items()
-        if (match := _LAG.fullmatch(text))
-    }
+async def read_metadata_lags(session: Session, quorum: QuorumView | None) -> Mapping[int, MetadataLag]:
+    return await read_observations(session, quorum, METADATA_LAGS)
 
 
 async def watch_replication(

@@ -14,7 +14,6 @@ from quorate.admin.client.session import Session, call_nodes
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.controller.mixed.compared_settings import (
     AUTO_JOIN,
-    OBSERVED_REPORT,
     ComparedSettings,
     NodeReport,
     Texts,
@@ -27,6 +26,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.configs import DescribeConfigsResponse
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
+from quorate.server.observations import NODE_REPORT
 
 
 @attrs.frozen(kw_only=True)
@@ -75,7 +75,7 @@ async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[
         id: (
             address,
             settings_request(
-                id, None if kind_of(versions[id]) is Implementation.KAFKA else (OBSERVED_REPORT,)
+                id, None if kind_of(versions[id]) is Implementation.KAFKA else (NODE_REPORT.key,)
             ),
         )
         for id, address in addresses.items()
@@ -111,8 +111,8 @@ def _with_responses(
         )
     if node.kind is Implementation.KAFKA:
         return attrs.evolve(node, texts=described_texts(result))
-    reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]
-    return attrs.evolve(node, report=NodeReport.parse(reports[0]) if reports else None)
+    text = NODE_REPORT.read({config.name: config.value for config in result.configs})
+    return attrs.evolve(node, report=NodeReport.parse(text) if text else None)
 
 
 def unchecked_node_findings(nodes: Iterable[DescribedNode]) -> Iterator[Incompatibility]:

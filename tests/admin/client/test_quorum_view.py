@@ -44,7 +44,8 @@ from quorate.metadata.protocol.raft import (
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import open_client
 from quorate.network.connection import Failure, FailureKind
-from quorate.raft.disk.disk_speed import OBSERVED_FLUSH, SLOW_FLUSH
+from quorate.raft.disk.disk_speed import SLOW_FLUSH
+from quorate.server.observations import FLUSH_MEDIAN_MS
 from quorate.server.reported_quorums import ReportedQuorum
 from tests.network.names import NAME, Stub, names
 
@@ -383,7 +384,7 @@ def _flush_times_response(**values):
 def test_a_slow_disk_is_reported_with_its_flush_time(taken, slow, problems):
     partition = _partition(_state(2, 100, _NOW), _state(3, 100, _NOW))
     leader, third = replicas_of(partition, {}, {})
-    response = _flush_times_response(**{OBSERVED_FLUSH: taken, SLOW_FLUSH: slow})
+    response = _flush_times_response(**{FLUSH_MEDIAN_MS.key: taken, SLOW_FLUSH: slow})
 
     replica = with_flushes(third, response)
 

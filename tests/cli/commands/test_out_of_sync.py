@@ -23,7 +23,7 @@ from quorate.metadata.protocol.offsets import (
 )
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure, FailureKind
-from quorate.server.shared_ids import OBSERVED_METADATA_LAG, observed
+from quorate.server.observations import METADATA_LAGS, MetadataLag
 
 _COMMITTED = 99
 _LEADER = Replica(
@@ -70,10 +70,11 @@ class FakeCluster:
         elapsed_ms = int((trio.current_time() - self.began_s) * 1000)
         if isinstance(request, DescribeConfigsRequest):
             lags = {
-                id: f"{_COMMITTED - 1} {elapsed_ms}" if id in self.hung else f"{_COMMITTED} 0"
+                id: MetadataLag(_COMMITTED - 1, elapsed_ms) if id in self.hung else MetadataLag(_COMMITTED, 0)
                 for id in (1, 2, 3)
             }
-            configs = [SimpleNamespace(name=OBSERVED_METADATA_LAG, value=observed(lags))] * self.reports_lag
+            reported = METADATA_LAGS.write(lags) if self.reports_lag else {}
+            configs = [SimpleNamespace(name=name, value=value) for name, value in reported.items()]
             return DescribeConfigsResponse(
                 results=(SimpleNamespace(error_code=ErrorCode.none, configs=configs),)
             )
@@ -204,7 +205,7 @@ async def test_a_follower_that_rejoins_while_it_is_watched_is_no_problem(autojum
     ],
 )
 def test_a_stalled_broker_is_named_although_its_frozen_metadata_shows_full_isrs(is_fenced, lag_ms, texts):
-    lags = {1: replication.MetadataLag(5, lag_ms)}
+    lags = {1: MetadataLag(5, lag_ms)}
     diagnosis = Diagnosis({1: BrokerProbe(is_fenced, NodeState.RESPONDS)}, {}, lags)
 
     assert [problem.text for problem in report.problems_of(survey.Survey(diagnosis=diagnosis))] == texts

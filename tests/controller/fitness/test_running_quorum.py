@@ -15,7 +15,7 @@ from quorate.admin.client.session import open_session
 from quorate.cluster.node_client import RequestOptions, call_node
 from quorate.controller import main, server
 from quorate.controller.fitness.watch import FitnessWatch
-from quorate.controller.mixed.compared_settings import OBSERVED_REPORT, NodeReport, settings_request
+from quorate.controller.mixed.compared_settings import NodeReport, settings_request
 from quorate.local.in_process import NodeTask
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
@@ -32,6 +32,7 @@ from quorate.raft.core.events import Fitness
 from quorate.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
 from quorate.raft.messages_codec import request_to_wire
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.observations import NODE_REPORT
 from tests.rigs.cluster import new_id
 from tests.rigs.commands import call_main, quorate_async
 from tests.rigs.waiting import until
@@ -252,7 +253,7 @@ async def test_a_lockout_fails_the_checks_until_the_voter_restarts(tmp_path, mon
         for id, text in enumerate(sorted([problem["text"], *problem["details"]]), 1):
             assert f"restart controller {id}, which ends this report. super.users differs" in text
             assert text.endswith("Its super.users lacks User:broker.")
-        assert "User:" not in quorum.watches[1].mixed.observed(shows_super_users=False)[OBSERVED_REPORT]
+        assert "User:" not in quorum.watches[1].mixed.observed(shows_super_users=False)[NODE_REPORT.key]
         with monkeypatch.context() as patch:
             patch.setattr(server, "may_see_super_users", lambda permits: False)
             assert ["User:" in text for text in (await view_at(3)).problems()] == [False, False]
@@ -402,7 +403,7 @@ async def test_the_report_has_the_super_users_only_for_those_who_may_see_them(tm
             options = RequestOptions(
                 timeout_ms=60_000, security=ClientAuthenticator(ClientSettings(sasl=sasl))
             )
-            request = settings_request(1, (OBSERVED_REPORT,))
+            request = settings_request(1, (NODE_REPORT.key,))
             response = await call_node(parse_server(quorum.second[1]), request, options)
             return NodeReport.parse(response.results[0].configs[0].value).settings.values["super.users"]
 

@@ -11,14 +11,8 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, configs, raft
 from quorate.raft.core.voters import VoterSet
 from quorate.raft.disk.disk_speed import DiskSpeed
+from quorate.server.observations import DELAYED_SHUTDOWNS, METADATA_LAGS, REFUSED_BROKERS, SHARED_NODE_IDS
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.server.shared_ids import (
-    OBSERVED_DELAYED_SHUTDOWNS,
-    OBSERVED_METADATA_LAG,
-    OBSERVED_REFUSED_BROKERS,
-    OBSERVED_SHARED_IDS,
-    read_observed,
-)
 from tests.controller.cluster_state import ClusterState, directory, incarnation
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, leads, serving
 from tests.paper.rig import KEYS
@@ -157,7 +151,7 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
     )
     if leading:
         leads(backend)
-    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS, OBSERVED_METADATA_LAG)
+    keys = (SHARED_NODE_IDS.key, REFUSED_BROKERS.key, DELAYED_SHUTDOWNS.key, METADATA_LAGS.key)
     resource = configs.DescribeConfigsResource(resource_type=4, resource_name="3000", configuration_keys=keys)
     sent, asked = Sent(configs.DescribeConfigsRequest(resources=(resource,))), Sent(DESCRIBE_QUORUM)
 
@@ -166,13 +160,13 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
     for tell in backend.reads:
         tell(True)
 
-    told = {one.name: read_observed(one.value) for one in sent.response.results[0].configs}
+    told = {one.name: one.value for one in sent.response.results[0].configs}
     if not leading:
         assert told == {}
         return
-    assert told[OBSERVED_REFUSED_BROKERS] == {9: "why"}
-    assert told[OBSERVED_DELAYED_SHUTDOWNS] == {9: "waits"}
-    assert told[OBSERVED_METADATA_LAG] == {9: "70 2000"}
-    assert list(told[OBSERVED_SHARED_IDS]) == [2]
-    assert "has the node.id of voter 2 at CONTROLLER://host-2:9002" in told[OBSERVED_SHARED_IDS][2]
-    assert asked.response.remarks == told[OBSERVED_SHARED_IDS][2]
+    assert REFUSED_BROKERS.read(told) == {9: "why"}
+    assert DELAYED_SHUTDOWNS.read(told) == {9: "waits"}
+    assert METADATA_LAGS.read(told) == {9: (70, 2_000)}
+    assert list(SHARED_NODE_IDS.read(told)) == [2]
+    assert "has the node.id of voter 2 at CONTROLLER://host-2:9002" in SHARED_NODE_IDS.read(told)[2]
+    assert asked.response.remarks == SHARED_NODE_IDS.read(told)[2]

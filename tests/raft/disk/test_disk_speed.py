@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.raft.disk.disk_speed import LATENCY_WINDOW, OBSERVED_FLUSH, DiskSpeed
+from quorate.raft.disk.disk_speed import LATENCY_WINDOW, DiskSpeed
 
 
 def after(*spent_ms: float, slow_ms: int = 100) -> DiskSpeed:
@@ -47,6 +47,6 @@ def test_a_fast_disk_is_not_reported() -> None:
     assert after(*[1] * 50).status_change(1_000_000) is None
 
 
-def test_the_observed_flush_time_needs_enough_samples() -> None:
-    assert after(5).observed() == {}
-    assert after(*[340] * 5).observed() == {OBSERVED_FLUSH: "340"}
+def test_the_median_flush_time_needs_enough_samples() -> None:
+    assert after(5).median_ms is None
+    assert after(*[340] * 5).median_ms == 340

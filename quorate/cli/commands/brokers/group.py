@@ -29,7 +29,6 @@ from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.impact import DryRunOption, show_impact
 from quorate.cli.terminal.options import command_group
 from quorate.cluster.node_client import API_VERSIONS, call_node
-from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.guardrails import BROKER_KINDS
@@ -39,13 +38,8 @@ from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker, NoResponse
 from quorate.network.connection import Failure
 from quorate.procedures.replicas.disks import has_cordons, lift_cordon, read_disks, uncordon_hint
+from quorate.server.observations import DELAYED_SHUTDOWNS, EARLY_FENCING, REFUSED_BROKERS, SHARED_NODE_IDS
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.server.shared_ids import (
-    OBSERVED_DELAYED_SHUTDOWNS,
-    OBSERVED_REFUSED_BROKERS,
-    OBSERVED_SHARED_IDS,
-    read_observed,
-)
 
 app = command_group("List, describe, demote, drain and unregister brokers.")
 
@@ -95,7 +89,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
     observed = await _controller_reports(session)
     problems = _problems(observed)
-    reported = observed.get(OBSERVED_EARLY_FENCING, {})
+    reported = EARLY_FENCING.read(observed)
     adding = await try_read_adding_replicas(session) if reported else {}
     fencing = early_fencing.states_by_broker(reported, metadata.topics, adding)
     shown = sorted(registered) if requested is None else requested
@@ -200,8 +194,8 @@ async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
     return {id for id, report in disks.items() if report.is_cordoned}
 
 
-async def _controller_reports(session: CommandSession) -> dict[str, dict[int, str]]:
-    """Returns the active controller's reports, by config key and broker id; empty if it does not respond."""
+async def _controller_reports(session: CommandSession) -> dict[str, str | None]:
+    """Returns the active controller's observations, by config key; empty if it does not respond."""
     try:
         quorum = await session.client.call_controller(
             DESCRIBE_QUORUM, min(session.timeout_ms, _PROBE_TIMEOUT_MS)
@@ -212,18 +206,18 @@ async def _controller_reports(session: CommandSession) -> dict[str, dict[int, st
     listeners = [node.listeners[0] for node in quorum.nodes if node.node_id == leader and node.listeners]
     if not listeners:
         return {}  # there is no quorum in ZooKeeper mode
-    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS, OBSERVED_EARLY_FENCING)
+    keys = (SHARED_NODE_IDS.key, REFUSED_BROKERS.key, DELAYED_SHUTDOWNS.key, EARLY_FENCING.key)
     address = Address(listeners[0].host, listeners[0].port)
     response = await call_node(address, node_configs_request(str(leader), *keys), session.request_options)
     configs = () if isinstance(response, Failure) else response.results[0].configs
-    return {config.name: read_observed(config.value) for config in configs}
+    return {config.name: config.value for config in configs}
 
 
-def _problems(observed: dict[str, dict[int, str]]) -> dict[int, list[str]]:
+def _problems(observed: dict[str, str | None]) -> dict[int, list[str]]:
     """Returns the active controller's reports of duplicate ids, rejected brokers and delayed shutdowns, by node id."""
     problems: dict[int, list[str]] = {}
-    for key in (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_DELAYED_SHUTDOWNS):
-        for node_id, text in observed.get(key, {}).items():
+    for observation in (SHARED_NODE_IDS, REFUSED_BROKERS, DELAYED_SHUTDOWNS):
+        for node_id, text in observation.read(observed).items():
             problems.setdefault(node_id, []).append(text)
     return problems
 

@@ -20,9 +20,10 @@ from typing import Final
 import attrs
 
 from quorate.admin.client.node_state import BrokerProbe, NodeState
-from quorate.admin.client.replication import STALLED_MS, MetadataLag, Replication
+from quorate.admin.client.replication import STALLED_MS, Replication
 from quorate.admin.client.topic_health import Condition, Gap, TopicHealth
 from quorate.procedures.replicas.waits import Moving
+from quorate.server.observations import MetadataLag
 
 _MAX_EXAMPLES: Final = 10
 _SAMPLED_PARTITIONS: Final = 5_000

@@ -33,7 +33,7 @@ from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.protocol.cluster import MetadataResponse
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker
-from quorate.server.shared_ids import OBSERVED_DELAYED_SHUTDOWNS
+from quorate.server.observations import DELAYED_SHUTDOWNS
 
 if TYPE_CHECKING:
     from quorate.metadata.image.image import MetadataImage
@@ -163,7 +163,7 @@ async def _check_partitions(
 async def _leaving_brokers(session: Session, quorum: QuorumView) -> set[int]:
     """Returns the brokers whose disk hangs, or whose shutdown is delayed. They still respond, and may be in ISRs."""
     stalled = {id for id, lag in (await read_metadata_lags(session, quorum)).items() if lag.ms >= STALLED_MS}
-    return stalled.union(await read_observations(session, quorum, OBSERVED_DELAYED_SHUTDOWNS))
+    return stalled.union(await read_observations(session, quorum, DELAYED_SHUTDOWNS))
 
 
 async def read_isrs(session: Session, stop: Stop, brokers: Mapping[int, Address] | None) -> list[Partition]:
