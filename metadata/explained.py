@@ -2,11 +2,13 @@
 
 An error gets its kind and its parts (what, where, why and remedy) where it is raised. Its text, its JSON, the
 command's exit code and the library's exception all follow from them. Every command imports this module, so it
-imports no other Quorate module.
+imports only `printable`.
 """
 
 import enum
 from typing import Any, Self
+
+from quorate.metadata.printable import Lines, printable, printable_lines, printable_message
 
 
 class ErrorKind(enum.StrEnum):
@@ -65,7 +67,7 @@ class ExplainedError(Exception):
 
     def text(self) -> str:
         """Returns the text for stderr."""
-        return error_text(self.what, where=self.where, why=self.why, remedy=self.remedy)
+        return error_text(printable_message(self.what), where=self.where, why=self.why, remedy=self.remedy)
 
     def document(self) -> dict[str, Any]:
         """Returns the "error" object of a command's JSON output."""
@@ -81,11 +83,14 @@ class ExplainedError(Exception):
 
 def error_text(
     what: str, *, where: str | None = None, why: str | None = None, remedy: str | None = None
-) -> str:
-    """Lays out an error or a finding: `what`, and each further part below it with its label."""
-    parts = {"where": where, "why": why, "what to do": remedy}
+) -> Lines:
+    """Lays out an error or a finding for a terminal: `what`, and each further part below it with its label.
+
+    `why` and `remedy` may have several lines. These are indented further, so that none can pass for another part.
+    """
+    parts = {"where": where and printable(where), "why": why, "what to do": remedy}
     lines = [f"\n  {label}: " + text.replace("\n", "\n    ") for label, text in parts.items() if text]
-    return f"{what}{''.join(lines)}"
+    return printable_lines(f"{what}{''.join(lines)}")
 
 
 def one_line(what: str, why: str | None, remedy: str | None) -> str:

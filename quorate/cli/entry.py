@@ -141,18 +141,20 @@ def _report_error(error: BaseException, *, debug: bool, is_node: bool = False) -
         return 1
     if isinstance(error, KeyboardInterrupt) and not debug:
         return INTERRUPTED  # its text would be empty, and importing `explain` takes long
+    from quorate.metadata.printable import printable_lines
+
     if debug:
         import traceback
 
-        traceback.print_exception(error)
+        sys.stderr.write(printable_lines("".join(traceback.format_exception(error))))
     from quorate.cli.terminal.explain import translate
     from quorate.cli.terminal.manual import with_reading_hints
 
     failure = translate(error)
     if failure.what:
         is_help = failure.what.startswith("Usage: ")
-        text = failure.text() if is_help else with_reading_hints(failure.text())
-        sys.stderr.write(f"{text}\n")
+        text = failure.what if is_help else with_reading_hints(failure.text())
+        sys.stderr.write(f"{printable_lines(text)}\n")
     if is_node:
         from quorate.server.service_manager import configuration_exit_code
 

@@ -2,17 +2,21 @@
 default.
 
 An entry has a limit in bytes, and formatting it never raises. `log_sink` does the same for writing it.
+Both formats escape control characters, because entries hold names that any client can choose.
 """
 
 import contextlib
+import dataclasses
 import enum
 import logging
 import sys
+import textwrap
 from collections.abc import Callable
 from typing import Any, Final, TextIO
 
 import structlog
 
+from quorate.metadata.printable import printable, printable_lines
 from quorate.server.config.node import NodeConfig
 from quorate.server.log_levels import LOG_LEVELS, ROOT
 from quorate.server.log_sink import LINE_BYTES, LogSink
@@ -124,6 +128,25 @@ def _shortened(value: object, characters: int) -> object:
     return f"{text[:half]} [{len(text) - 2 * half} characters omitted] {text[len(text) - half :]}"
 
 
-def _console_renderer(*, colors: bool) -> structlog.dev.ConsoleRenderer:
+def _console_renderer(*, colors: bool) -> Callable[[Any, str, Any], str]:
+    """Returns the renderer of the text format. An entry is one line, and its traceback is indented below it."""
     # A plain traceback: rich's shows local variables, which may be secret.
-    return structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)
+    renderer = structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)
+    renderer.columns = [_escaping(column) for column in renderer.columns]
+
+    def render(logger: Any, method: str, event: Any) -> str:
+        for key in ("exception", "stack"):
+            if event.get(key) is not None:  # an exception's message must not pass for an entry
+                event[key] = textwrap.indent(printable_lines(str(event[key])), "  ")
+        return renderer(logger, method, event)
+
+    return render
+
+
+def _escaping(column: structlog.dev.Column) -> structlog.dev.Column:
+    """Returns a column that escapes its values. The whole line cannot be escaped, because it may have colors."""
+    formatter = column.formatter
+    if not isinstance(formatter, structlog.dev.KeyValueColumnFormatter):  # the level
+        return column
+    escaping = dataclasses.replace(formatter, value_repr=lambda value: printable(formatter.value_repr(value)))
+    return structlog.dev.Column(column.key, escaping)

@@ -47,3 +47,31 @@ def test_log_values_that_cannot_be_rendered_are_replaced(logged, form):
 
     assert "<Unprintable>" in text
     assert "(1, 2)" in text
+
+
+class Raw:
+    def __repr__(self):
+        return "a\x1b[2J\nb"
+
+
+@pytest.mark.parametrize("form", LogFormat)
+@pytest.mark.parametrize(
+    "name", ["a\x1b[2Jb", "a \x1b[2Jb", "a\x9b\x7fb", "a\u202eb", "a\nb", ["a\x1b"], Raw()]
+)
+def test_a_name_in_a_log_entry_is_escaped_once(logged, form, name):
+    text = logged(form, topic=name)
+
+    assert text.removesuffix("\n").isprintable()
+    assert "topic" in text
+    assert "\\\\" not in text or form is LogFormat.JSON
+
+
+def test_an_event_and_a_traceback_cannot_forge_an_entry(logged):
+    logged(LogFormat.CONSOLE)
+    configure_process_logs(LogFormat.CONSOLE, stream=(stream := io.StringIO()))
+
+    structlog.get_logger("test").error("no a\x1b[2J\nb", exc_info=ValueError("a\x1b[2J\n2027 [info] forged"))
+
+    entry, *traceback = stream.getvalue().splitlines()
+    assert entry.endswith("no a\\u001b[2J\\nb")
+    assert traceback == ["  ValueError: a\\u001b[2J", "  2027 [info] forged"]

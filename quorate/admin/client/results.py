@@ -8,6 +8,7 @@ import attrs
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.printable import Lines, printable
 
 _REMEDIES: Final = {
     ErrorCode.delegation_token_auth_disabled: "set the same delegation.token.secret.key on all nodes",
@@ -54,10 +55,12 @@ def check_items(verb: str, errors: Sequence[ItemError], total: int, remedy: str 
         remedy = "give a plain number, without a unit: a day is 86400000 ms, and a MiB is 1048576 bytes"
     if total == 1:
         were = "were" if errors[0].many else "was"
-        raise kind(f"{_capital(errors[0].item)} {were} not {verb}.", why=errors[0].text(), remedy=remedy)
+        raise kind(
+            f"{_capital(errors[0].item)} {were} not {verb}.", why=printable(errors[0].text()), remedy=remedy
+        )
     raise kind(
         f"{len(errors)} of {total} items were not {verb}.",
-        why="\n".join(f"{error.item}: {error.text()}" for error in errors),
+        why=Lines.of(*(f"{error.item}: {error.text()}" for error in errors)),
         remedy=remedy,
     )
 
@@ -73,7 +76,7 @@ def check_response(what: str, code: ErrorCode, message: str | None, remedy: str 
         kind: type[ExplainedError] = TimedOut if code is ErrorCode.request_timed_out else Refused
         raise kind(
             what,
-            why=ItemError(item="", code=code, message=message).text(),
+            why=printable(ItemError(item="", code=code, message=message).text()),
             remedy=remedy or _REMEDIES.get(code),
         )
 

@@ -13,6 +13,7 @@ from typing import Final
 from quorate.admin.text.shell import has_secret_config, in_quotes
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.spelling import closest
+from quorate.metadata.printable import printable
 
 _QUOTED: Final = re.compile(r'"([^"]*,[^"]*)"(?=\s*(?:,|$))')
 """Matches quoted text that has a comma and extends to the end of a value."""
@@ -22,6 +23,11 @@ _JAVA_WHITESPACE: Final = "".join(map(chr, range(ord(" ") + 1)))
 def trim(text: str) -> str:
     """Removes spaces and control characters from both ends of a name, as Java's `String.trim` does."""
     return text.strip(_JAVA_WHITESPACE)
+
+
+def is_digits(text: str) -> bool:
+    """Tells whether a text is a whole number without a sign. `int` also takes `1_0`, spaces and non-ASCII digits."""
+    return text.isascii() and text.isdecimal()
 
 
 def one_pair_each(option: str, texts: Iterable[str]) -> dict[str, str]:
@@ -80,7 +86,7 @@ def replica_assignment(option: str, text: str | None) -> list[tuple[int, ...]]:
     partitions = []
     for part in [] if text is None else text.split(","):
         ids = part.split(":")
-        if not all(id.strip().isdecimal() for id in ids):
+        if not all(is_digits(id.strip()) for id in ids):
             raise WrongUsage(
                 f"Invalid {option}.",
                 why=f"{part.strip()!r} is not a list of broker ids",
@@ -105,7 +111,7 @@ def broker_ids(option: str, texts: Iterable[str]) -> list[int]:
     """
     ids = names(texts)
     for text in ids:
-        if not (text.isascii() and text.isdecimal()):
+        if not is_digits(text):
             raise WrongUsage(
                 f"Invalid {option}.",
                 why=f"{text!r} is not a broker id",
@@ -141,7 +147,7 @@ def unknown(option: str, kind: str, text: str, valid_values: Iterable[str]) -> W
     close = closest(text, choices)
     return WrongUsage(
         f"Invalid {option}.",
-        why=f"unknown {kind} {text}; the valid values are {', '.join(choices)}",
+        why=f"unknown {kind} {printable(text)}; the valid values are {', '.join(choices)}",
         remedy=None if close is None else f"did you mean {close}?",
     )
 
@@ -154,7 +160,7 @@ def _add(pairs: dict[str, str], option: str, text: str) -> None:
         shown = "the value" if is_secret else repr(text)
         raise WrongUsage(f"Invalid {option}.", why=f"{shown} is not of the form key=value")
     if key in pairs:
-        raise WrongUsage(f"Invalid {option}.", why=f"{key} is given twice")
+        raise WrongUsage(f"Invalid {option}.", why=f"{printable(key)} is given twice")
     pairs[key] = _unquote(value.strip(), brackets=True)
 
 

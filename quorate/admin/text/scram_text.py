@@ -16,6 +16,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.text import value_warnings
+from quorate.admin.text.parsing import is_digits
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.records.mechanism_names import SCRAM
@@ -190,7 +191,7 @@ def _values(option: str, name: str, text: str, matches: list[re.Match[str]]) -> 
 def _iterations(option: str, name: str, text: str | None) -> int:
     if text is None or text == "-1":  # the default of Kafka's tools
         return MIN_ITERATIONS
-    if not text.isdecimal() or not MIN_ITERATIONS <= int(text) <= MAX_ITERATIONS:
+    if not is_digits(text) or not MIN_ITERATIONS <= int(text) <= MAX_ITERATIONS:
         raise _unreadable(option, name, f"iterations must be from {MIN_ITERATIONS} to {MAX_ITERATIONS}")
     return int(text)
 

@@ -2,9 +2,12 @@
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import Final
 
 import attrs
+
+from quorate.metadata.printable import printable
 
 _GAP: Final = "  "
 _NOTHING: Final = "-"
@@ -21,7 +24,11 @@ class Table:
     rows: Sequence[Sequence[object]]
 
     def cells(self) -> list[list[str]]:
-        return [[_NOTHING if cell is None else str(cell) for cell in row] for row in self.rows]
+        """Returns the text of each cell, as one printable line."""
+        cells = [[_NOTHING if cell is None else str(cell) for cell in row] for row in self.rows]
+        if all(map(str.isprintable, chain.from_iterable(cells))):
+            return cells
+        return [list(map(printable, row)) for row in cells]
 
     def lines(self) -> Iterator[str]:
         """Yields the table as plain text for pipes and files. Cells are never truncated."""
@@ -33,8 +40,8 @@ class Table:
     def has_config_keys(self) -> bool:
         return any(_CONFIG_KEY.search(cell) for row in self.cells() for cell in row)
 
-    def wrapped(self, width: int) -> Table | None:
-        """Wraps cells between words until the columns add up to `width`. Returns None if that is impossible."""
+    def wrapped(self, width: int) -> list[list[str]] | None:
+        """Returns the titles and the rows, wrapped between words to a total of `width`. None if that is impossible."""
         rows = [list(self.titles), *self.cells()]
         columns = ["\n".join(column) for column in zip(*rows, strict=True)]
         widths = [max(map(len, column.split("\n"))) for column in columns]
@@ -44,8 +51,7 @@ class Table:
         for _ in range(sum(widths) - width):
             spare = [current - floor for current, floor in zip(widths, floors, strict=True)]
             widths[spare.index(max(spare))] -= 1
-        titles, *cells = (tuple(map(_wrapped, row, widths, strict=False)) for row in rows)
-        return Table(titles, cells)
+        return [list(map(_wrapped, row, widths, strict=False)) for row in rows]
 
     def stacked_lines(self) -> Iterator[str]:
         """Yields the first cell of each row, and below it the others with their titles."""

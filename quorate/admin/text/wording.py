@@ -1,9 +1,10 @@
 """Formats counts and names for use in messages."""
 
 import html
-import json
 import re
 from collections.abc import Iterable, Sequence
+
+from quorate.metadata.printable import printable as printable
 
 
 def plural(count: int, singular: str, many: str | None = None) -> str:
@@ -28,13 +29,3 @@ def without_html(documentation: str) -> str:
     text = re.sub(r"</?(?:p|br|pre|ul|ol|li)/?>", " ", documentation)
     text = re.sub(r"</?(?:a|b|i|em|code)>|<a href[^<>]*>", "", text)
     return " ".join(html.unescape(text).split())
-
-
-def printable(text: str) -> str:
-    """Escapes control characters and line breaks, so that a user's text prints as one line."""
-    if text.isprintable():
-        return text
-    return "".join(
-        character if character.isprintable() else json.dumps(character)[1:-1].replace("\x7f", "\\u007f")
-        for character in text
-    )

@@ -40,6 +40,7 @@ def _usage(error: Any) -> ExplainedError:
     message = error.format_message().replace(
         ": Value error, ", ": ", 1
     )  # pydantic's prefix, in recent typers
+    message = message.replace("\n\t", " ")  # the parser lists choices in lines
     if message.startswith("Got unexpected extra argument") and has_secret():
         message = (
             "Unexpected argument; it is not shown, because it may be a secret. Check the quotation marks."

@@ -1,4 +1,4 @@
-"""Rejects empty values and conflicting repetitions, for every option and argument of every command.
+"""Rejects empty values, malformed whole numbers and conflicting repetitions, in every option and argument.
 
 An empty value usually comes from an unset shell variable. A command that took it as omitted would apply its default,
 which may be all operations or all topics.
@@ -8,6 +8,7 @@ import copy
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
+from quorate.admin.text.parsing import is_digits
 from quorate.cli.terminal.help_text import argument_name
 from quorate.cli.terminal.tokens import Token, Unparsable, UsageError, tokenize
 from quorate.metadata.explained import ExplainedError
@@ -32,7 +33,7 @@ _GIVE_VALUE: Final = "give a value; if it comes from a shell variable, check tha
 
 
 def check_values(ctx: Any, args: Sequence[str]) -> None:
-    """Raises `Unparsable` for an empty value, or for different values of an option that takes one."""
+    """Raises `Unparsable` for an empty value, a malformed whole number, or different values of a single option."""
     given = _all_values(ctx, args)
     if given.get("help") is True:
         return
@@ -50,6 +51,8 @@ def check_values(ctx: Any, args: Sequence[str]) -> None:
             is_stored_name = name in stored_names and value != ""
             if isinstance(value, str) and not is_stored_name:
                 reject_empty(name, value, Unparsable)
+            if isinstance(value, str) and param.type_descriptor.item_type is int:
+                _check_whole_number(name, value)
         if is_option and not param.multiple and len(set(values)) > 1:
             raise _repetition_error(param)
 
@@ -85,6 +88,16 @@ def reject_empty(name: str, value: str, error: type[ExplainedError]) -> None:
             f"Invalid {name}.",
             why="the value has only commas" if "," in value else "the value is empty",
             remedy=_GIVE_VALUE,
+        )
+
+
+def _check_whole_number(name: str, value: str) -> None:
+    """Rejects what only the parser would take for a whole number: it reads `1.000` as 1."""
+    if not is_digits(value.removeprefix("-")):
+        raise Unparsable(
+            f"Invalid value for '{name}'.",
+            why=f"{value!a} is not a whole number",
+            remedy="give only digits, without a separator or a unit",
         )
 
 

@@ -3,6 +3,8 @@
 A command builds its document first and the text from the same values. With `--output json` the
 document is the only thing on stdout, also when the command fails: then it has an "error" member. Everything
 else, progress and errors, goes to stderr. The shapes are described in docs/commands/.
+
+All text is escaped here, so a command passes names as they are. A text of several lines must be `Lines`.
 """
 
 import contextlib
@@ -10,12 +12,16 @@ import enum
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
 from quorate.admin.text.table import Table
 from quorate.cli.terminal.command_line import with_target
+from quorate.metadata.printable import Lines, printable, printable_lines, printable_message
+
+if TYPE_CHECKING:
+    from rich.console import Console
 
 Document = Mapping[str, Any]
 
@@ -57,10 +63,10 @@ class Printer:
         sys.stdout.flush()
 
     def line(self, document: Document, text: str) -> None:
-        """Prints one of several results: a JSON document in one line, or a line of text."""
+        """Prints one of several results: a JSON document in one line, or its text, which may have several."""
         self.printed = True
-        compact = json.dumps(document, separators=(", ", ": "))
-        sys.stdout.write((compact if self.form is OutputFormat.JSON else text) + "\n")
+        is_json = self.form is OutputFormat.JSON
+        sys.stdout.write((json.dumps(document) if is_json else printable_lines(text)) + "\n")
         sys.stdout.flush()
 
     def warn(self, warnings: Iterable[str]) -> None:
@@ -76,11 +82,11 @@ class Printer:
         if self.form is OutputFormat.JSON or not sys.stderr.isatty():
             yield lambda completed: None
             return
-        from rich.console import Console
-        from rich.progress import Progress
+        from rich.progress import Progress, TextColumn
 
-        with Progress(console=Console(stderr=True), transient=True) as bar:
-            task = bar.add_task(title, total=total)
+        columns = (TextColumn("{task.description}", markup=False), *Progress.get_default_columns()[1:])
+        with Progress(*columns, console=_console(stderr=True), transient=True) as bar:
+            task = bar.add_task(printable(title), total=total)
             yield lambda completed: bar.update(task, completed=completed)
 
 
@@ -100,7 +106,7 @@ def _print_parts(parts: Sequence[str | Table]) -> None:
     for part in parts:
         match part:
             case str():
-                sys.stdout.write(part + "\n")
+                sys.stdout.write(printable_lines(part) + "\n")
             case Table():
                 _print_table(part, is_styled=is_styled)
 
@@ -112,38 +118,45 @@ def _print_table(table: Table, *, is_styled: bool) -> None:
         sys.stdout.writelines(line + "\n" for line in table.lines())
         return
     from rich import box
-    from rich.console import Console
     from rich.table import Table as RichTable
 
-    console = Console(highlight=False)
+    console = _console(stderr=False)
+    titles, *rows = [list(table.titles), *table.cells()]
     if table.has_config_keys():  # rich would split them, and they could not be copied or searched for
         margins = 3 * len(table.titles) - 1
         wrapped = table.wrapped(console.width - margins)
         if wrapped is None:
             say("\n".join(table.stacked_lines()))
             return
-        table = wrapped
+        titles, *rows = wrapped
     grid = RichTable(box=box.SIMPLE_HEAD, pad_edge=False, header_style="bold")
-    for title in table.titles:
+    for title in titles:
         grid.add_column(title, overflow="fold")
-    for row in table.cells():
-        grid.add_row(*(cell.replace("[", "\\[") for cell in row))
+    for row in rows:
+        grid.add_row(*row)
     console.print(grid)
+
+
+def _console(*, stderr: bool) -> Console:
+    """Returns a console that prints text as it is. By default, rich reads `[b]` as a style and `:b:` as an emoji."""
+    from rich.console import Console
+
+    return Console(stderr=stderr, markup=False, emoji=False, highlight=False)
 
 
 def warn(warnings: Iterable[object]) -> None:
     """Prints warnings to stderr, each once."""
     for warning in dict.fromkeys(map(str, warnings)):
-        announce(f"warning: {warning}")
+        announce(Lines(f"warning: {printable_message(warning)}"))
 
 
 def announce(sentence: str) -> None:
     """Prints a sentence to stderr, since stdout is for the result."""
-    sys.stderr.write(with_target(sentence) + "\n")
+    sys.stderr.write(printable_lines(with_target(printable_message(sentence))) + "\n")
 
 
 def say(text: str = "", *, err: bool = False) -> None:
     """Prints a line of narration or progress at once, to stdout or stderr."""
     stream = sys.stderr if err else sys.stdout
-    stream.write(text + "\n")
+    stream.write(printable_lines(text) + "\n")
     stream.flush()

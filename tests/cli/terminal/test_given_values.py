@@ -212,3 +212,28 @@ def test_the_manual_and_the_deployment_files_pass_no_empty_or_repeated_value():
             assert not re.search(
                 "the value |repeated|contradicts", refusal(*args).partition("what to do")[0]
             ), line
+
+
+def test_every_integer_option_and_argument_takes_only_digits_and_a_minus_sign():
+    checked = 0
+    for path, command in walk(ROOT):
+        arguments = [param for param in command.params if param.param_type_name == "argument"]
+        for param in command.params:
+            if param.type_descriptor.item_type is not int:
+                continue
+            is_argument = param in arguments
+            before = ["--", *["1"] * arguments.index(param)] if is_argument else [param.opts[0]]
+            after = ["1"] * (len(arguments) - arguments.index(param) - 1) if is_argument else []
+            assert "'1.000' is not a whole number" in refusal(*path, *before, "1.000", *after), (path, param)
+            assert refusal(*path, *before, "-10", *after) == "", (path, param)
+            checked += 1
+    assert checked > 60
+
+
+@pytest.mark.parametrize(
+    "value", ["1.000", "1.0", "1_000", "+1", " 1", "1\n", "1e3", "0x1", "\u0661", "--1", "-"]
+)
+def test_a_malformed_whole_number_is_a_usage_error_that_shows_it(value):
+    ran = call_main("topics", "create", "--topic", "a", f"--partitions={value}").checked(2)
+
+    assert f"Invalid value for '--partitions'.\n  why: {value!a} is not a whole number\n" in ran.err

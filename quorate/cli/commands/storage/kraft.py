@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from quorate.admin.text.parsing import is_digits
 from quorate.cli.terminal.initial_voter_options import (
     InitialControllersOption,
     initial_voters,
@@ -131,7 +132,7 @@ def export_kraft_storage(
 
 def _ids(text: str) -> list[NodeId]:
     parts = [part.strip() for part in text.split(",")]
-    if not all(part.isdecimal() for part in parts) or len(set(parts)) != len(parts):
+    if not all(is_digits(part) for part in parts) or len(set(parts)) != len(parts):
         raise WrongUsage(
             "Invalid --static.",
             why=f"{text!r} is not a list of different ids",

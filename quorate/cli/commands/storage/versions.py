@@ -56,10 +56,10 @@ def feature_dependencies(
         documents.append(
             {"name": name, "level": level, "requires": {METADATA_VERSION: max(needed)} if needed else {}}
         )
-        requires = (
-            f"requires:\n    {_text(METADATA_VERSION, max(needed))}" if needed else "has no dependencies."
-        )
-        lines.append(f"{_text(name, level)} {requires}")
+        if needed:
+            lines += [f"{_text(name, level)} requires:", f"    {_text(METADATA_VERSION, max(needed))}"]
+        else:
+            lines.append(f"{_text(name, level)} has no dependencies.")
     printer.show({"features": documents}, *lines)
 
 

@@ -10,6 +10,7 @@ from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.move_options import MoveOptions
 from quorate.cli.terminal.move_steps import MoveCommand
 from quorate.metadata.path_checks import exists
+from quorate.metadata.printable import Lines
 from quorate.procedures.replicas.goals import Factor
 
 _LONGEST_NAME: Final = 200
@@ -44,4 +45,4 @@ async def change_factor(
         await require_topics(session, topics)
     replicas = f"has {plural(factor, 'replica')} of each partition"
     results = [f"Topic {topic} {replicas if topic in present else 'does not exist'}." for topic in topics]
-    await command.perform("\n".join(results), dry_run=dry_run, yes=yes)
+    await command.perform(Lines.of(*results), dry_run=dry_run, yes=yes)

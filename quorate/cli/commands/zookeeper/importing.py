@@ -79,7 +79,7 @@ def import_(
         *(f"Note: {note}" for note in imported.notes),
         "Sessions cannot be resumed. They expire after the start, with their ephemeral znodes.",
     )
-    printer.show(document, "\n".join(lines))
+    printer.show(document, *lines)
 
 
 def _config(

@@ -37,6 +37,7 @@ from quorate.ensemble.storage.log_trace import traced_directory
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.metadata.path_checks import exists, is_file
+from quorate.metadata.printable import Lines
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.zookeeper.acls import OPEN, Acl
 from quorate.zookeeper.client.connect_settings import authenticates
@@ -419,7 +420,7 @@ async def get(session: Reading, path: PathArgument) -> None:
         text if text is not None else "(null)" if znode.data is None else f"(base64) {document['data_b64']}"
     )
     lines = [f"{key:15} {_shown(key, value)}" for key, value in _stat(znode.stat).items()]
-    session.printer.show(document, shown, "", *lines)
+    session.printer.show(document, Lines(shown), "", *lines)
 
 
 def _stat(stat: Stat) -> dict[str, int]:

@@ -17,6 +17,7 @@ import typer
 
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.client.zookeeper_trees import encoder_secrets, read_with_progress
+from quorate.admin.text.parsing import is_digits
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.commands.migrate.offline_options import (
@@ -221,7 +222,7 @@ def _controllers(text: str) -> tuple[Controller, ...]:
     with option_value("--controllers", remedy="give ID@HOST:PORT of each controller, comma-separated"):
         for part in text.split(","):
             id, at, address = part.strip().partition("@")
-            if not (at and id.isdecimal() and int(id) < 2**31):
+            if not (at and is_digits(id) and int(id) < 2**31):
                 raise ValueError(f"{part!r} does not begin with a node's id and @")
             server = parse_server(address)
             controllers.append(Controller(id=int(id), host=server.host, port=server.port))
