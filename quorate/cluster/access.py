@@ -4,6 +4,7 @@ cluster.
 """
 
 import logging
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 import attrs
@@ -14,8 +15,10 @@ from quorate.metadata.reporting import Reporter, Warn, ignore
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterClient
 from quorate.network.connection import ClientSecurity, Plaintext
+from quorate.network.sides import Side, Sides
 
 if TYPE_CHECKING:
+    from quorate.metadata.image.image import MetadataImage
     from quorate.network.security.settings import ClientSettings as SecuritySettings
 
 
@@ -27,6 +30,8 @@ class ClientSettings:
     timeout_ms: int | None = None
     client_id: str = CLIENT_ID
     security: SecuritySettings | None = None
+    by_side: Mapping[Side, ClientSettings] = attrs.field(factory=dict)
+    """The settings of each side that has its own. Only their TLS and SASL settings apply."""
 
     def client_security(
         self, warn: Warn = ignore, *, renewals: logging.Logger | None = None
@@ -77,6 +82,9 @@ class Access:
     timeout_ms: int
     client_id: str
     security: ClientSecurity
+    """The credentials for the bootstrap servers."""
+    sides: Sides[ClientSecurity] | None = None
+    """Chooses the credentials for other nodes. Without it, `security` serves them all."""
     client: ClusterClient
     reporter: Reporter
     probe_ms: int = PROBE_MS
@@ -89,8 +97,25 @@ class Access:
             lookup_ms=self.timeout_ms,
             probe_ms=self.probe_ms,
             client_id=self.client_id,
-            security=self.security,
+            security=self.sides or self.security,
         )
+
+    @property
+    def broker_security(self) -> ClientSecurity:
+        return self.sides.security_of(Side.BROKERS) if self.sides else self.security
+
+    def has_own_settings(self, side: Side) -> bool:
+        return self.sides is not None and side in self.sides.own
+
+    def note_side(self, side: Side, addresses: Iterable[Address]) -> None:
+        """Gives these addresses the settings of this side. That is automatic for the nodes that a response lists."""
+        if self.sides is not None:
+            self.sides.note(side, addresses)
+
+    def note_logged_brokers(self, image: MetadataImage) -> None:
+        """Gives all listeners of the registered brokers the brokers' settings."""
+        listeners = (listener for broker in image.cluster.brokers.values() for listener in broker.listeners)
+        self.note_side(Side.BROKERS, (Address(listener.host, listener.port) for listener in listeners))
 
     async def cluster_id(self) -> str | None:
         return (await self.client.describe(self.timeout_ms)).cluster_id or None

@@ -21,6 +21,7 @@ from quorate.network.connection import (
     FailureKind,
     connect,
 )
+from quorate.network.sides import Sides
 
 CLIENT_ID: Final = COMMAND_CLIENT_ID
 PROBE_MS: Final = 3_000
@@ -47,7 +48,7 @@ class RequestOptions:
     probe_ms: int = PROBE_MS
     """The longest timeout when several nodes are asked, of which some may be down."""
     client_id: str = CLIENT_ID
-    security: ClientSecurity | None = None
+    security: ClientSecurity | Sides[ClientSecurity] | None = None
     """The TLS and authentication settings, or None for PLAINTEXT."""
 
 

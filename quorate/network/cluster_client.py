@@ -37,6 +37,7 @@ from quorate.network.connection import (
 )
 from quorate.network.failures import AuthenticationFailed
 from quorate.network.own_cluster import OwnCluster
+from quorate.network.sides import Sides
 from quorate.network.versions import load_schemas
 
 CONNECT_MS: Final = 3_000
@@ -131,7 +132,7 @@ class NoResponse(ExplainedError):
     ) -> None:
         remedy = "check that these nodes are running, or name others with --bootstrap"
         if kind is ErrorKind.REFUSED:
-            remedy = "use client settings that fit these nodes too (--command-config)"
+            remedy = "use client settings that fit these nodes too"
             self.library_remedy = "pass client settings that fit these nodes too as `config`"
         elif discovered:
             self.library_remedy = remedy = (
@@ -181,7 +182,7 @@ async def open_client(
     bootstrap: Sequence[Address],
     *,
     client_id: str = CLIENT_ID,
-    security: ClientSecurity | None = None,
+    security: ClientSecurity | Sides[ClientSecurity] | None = None,
     rng: random.Random | None = None,
 ) -> AsyncIterator[ClusterClient]:
     """A client whose connections are closed at the end of the block."""
@@ -201,7 +202,7 @@ class ClusterClient:
         nursery: trio.Nursery,
         *,
         client_id: str,
-        security: ClientSecurity | None,
+        security: ClientSecurity | Sides[ClientSecurity] | None,
         rng: random.Random,
     ) -> None:
         if not bootstrap:

@@ -43,6 +43,7 @@ from quorate.network.failures import CallFailed, ConnectAgain, ConnectFailed, Fa
 from quorate.network.handshakes import explain_handshake, is_tls_refusal
 from quorate.network.hosts import Route, connect_to_host
 from quorate.network.progress import Progress
+from quorate.network.sides import Sides
 from quorate.network.versions import common_versions, fetch_api_versions, load_schemas, versions_request
 
 __all__ = ["CallFailed", "ConnectFailed", "Failure", "FailureKind"]  # besides what is defined here
@@ -169,7 +170,7 @@ async def connect(
     *,
     timeout_ms: int,
     client_id: str = CLIENT_ID,
-    security: ClientSecurity | None = None,
+    security: ClientSecurity | Sides[ClientSecurity] | None = None,
     check: Check | None = None,
     lookup_ms: int | None = None,
     may_be_slow: bool = False,
@@ -185,7 +186,10 @@ async def connect(
     """
 
     async def greet(stream: trio.abc.Stream) -> Connection:
-        connection = await negotiate(stream, address, client_id=client_id, security=security)
+        if isinstance(security, Sides):
+            connection = await _negotiate_with_side(stream, address, client_id, security)
+        else:
+            connection = await negotiate(stream, address, client_id=client_id, security=security)
         if check is not None and (problem := check(connection)) is not None:
             await connection.discard()
             raise problem.copy()
@@ -196,6 +200,24 @@ async def connect(
         address, timeout_ms, greet, Connection.discard, lookup_ms or timeout_ms, may_be_slow=may_be_slow
     )
     connection.route = route
+    return connection
+
+
+async def _negotiate_with_side(
+    stream: trio.abc.Stream, address: Address, client_id: str, sides: Sides[ClientSecurity]
+) -> Connection:
+    """Negotiates with the credentials of the address's side. A failure names the option that has them."""
+    try:
+        connection = await negotiate(
+            stream, address, client_id=client_id, security=sides.security_at(address)
+        )
+    except ConnectFailed as error:
+        advice = sides.advice_at(address)
+        if advice is None:
+            raise
+        remedy = f"{error.remedy}. {advice}" if error.remedy else advice
+        raise type(error)(error.failure.kind, error.what, why=error.why, remedy=remedy) from None
+    connection.report_to(sides)
     return connection
 
 
@@ -306,6 +328,7 @@ class Connection:
         self.out_of_use = trio.Event()
         """Set when the connection is closed or retired."""
         self._security = security
+        self._sides: Sides[ClientSecurity] | None = None
         self._renew_after_ms = secured.renew_after_ms
         # Requests that wait for a reauthentication.
         self._deferred: list[tuple[_Request, bytes]] | None = None
@@ -361,6 +384,12 @@ class Connection:
     def version_of(self, api_key: int) -> int | None:
         """The newest version of an API that both sides support."""
         return self._versions.get(api_key)
+
+    def report_to(self, sides: Sides[ClientSecurity]) -> None:
+        """Tells `sides` of the nodes in the responses to `call`, and adds its advice to a refusal."""
+        self._sides = sides
+        if advice := sides.advice_at(self.address):
+            self._refusal_hint += f". {advice}"
 
     def close(self) -> None:
         """Closes the connection; requests in flight fail."""
@@ -487,6 +516,8 @@ class Connection:
         await done.wait()
         if isinstance(responses[0], Failure):
             raise CallFailed(responses[0])
+        if self._sides is not None:
+            self._sides.learn(self.address, self.peer, responses[0])
         return responses[0]
 
     async def _reauthenticate(self) -> None:

@@ -9,7 +9,9 @@ from quorate.metadata.image.image import MetadataImage
 
 async def committed_image(session: Session) -> MetadataImage:
     """The metadata at the leader's high watermark. Raises as `LiveLog.next`."""
-    return await replayed(LiveLog(session))
+    image = await replayed(LiveLog(session))
+    session.note_logged_brokers(image)
+    return image
 
 
 async def replayed(log: LiveLog) -> MetadataImage:

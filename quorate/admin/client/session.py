@@ -30,6 +30,7 @@ from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker, NoResponse, open_client
 from quorate.network.connection import ClientSecurity, Plaintext
 from quorate.network.failures import CallFailed, Failure
+from quorate.network.sides import Side, Sides
 
 _MAX_CONCURRENT_REQUESTS: Final = 100
 _PER_NODE_MS: Final = 10_000
@@ -120,20 +121,25 @@ async def open_session(
     timeout_ms: int = DEFAULT_TIMEOUT_S * 1000,
     client_id: str = CLIENT_ID,
     security: ClientSecurity | None = None,
+    by_side: Mapping[Side, ClientSecurity] | None = None,
 ) -> AsyncIterator[Session]:
     """Opens a session with the cluster of these brokers or controllers. Without `security`, it uses PLAINTEXT.
+
+    `by_side` has the credentials of the sides that have their own. If it is given, errors name the options for them.
 
     Raises:
         Refused: a request in the block was not supported, because the servers are a ZooKeeper ensemble.
     """
     if security is None:
         security = Plaintext()
-    async with open_client(servers, client_id=client_id, security=security) as client:
+    sides = None if by_side is None else Sides(servers, security, by_side)
+    async with open_client(servers, client_id=client_id, security=sides or security) as client:
         session = Session(
             servers=tuple(servers),
             timeout_ms=timeout_ms,
             client_id=client_id,
             security=security,
+            sides=sides,
             client=client,
             reporter=reporter,
         )

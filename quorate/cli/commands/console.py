@@ -56,6 +56,8 @@ def console(
     no_browser: NoBrowserOption = False,
     timeout: options.TimeoutOption = None,
     command_config: options.CommandConfigOption = None,
+    broker_command_config: options.BrokerConfigOption = None,
+    controller_command_config: options.ControllerConfigOption = None,
 ) -> None:
     """Show a cluster and its history in the browser.
 
@@ -83,6 +85,8 @@ def console(
             "profile": profile,
             "timeout": timeout,
             "command_config": command_config,
+            "broker_command_config": broker_command_config,
+            "controller_command_config": controller_command_config,
         }
         common |= target_of(common)._asdict()
         async with command_session(Printer(OutputFormat.TABLE), common) as session:

@@ -14,11 +14,10 @@ import functools
 import os
 import pathlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Annotated, Any, Concatenate, Final
+from typing import Any, Concatenate, Final
 
 import attrs
 import trio
-import typer
 
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.timeouts import timeout_ms
@@ -38,14 +37,9 @@ CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     OUTPUT,
     ("timeout", options.TimeoutOption, None),
     ("command_config", options.CommandConfigOption, None),
+    ("broker_command_config", options.BrokerConfigOption, None),
+    ("controller_command_config", options.ControllerConfigOption, None),
 )
-
-BrokerConfigOption = Annotated[
-    pathlib.Path | None,
-    typer.Option(
-        "--broker-command-config", metavar="FILE", help="Client settings for the brokers, if they differ."
-    ),
-]
 
 
 @attrs.frozen(kw_only=True)
@@ -103,6 +97,7 @@ async def command_session(
     """
     target = connection.target_of(common)
     servers, settings = connection.resolve(target, common["command_config"], warn, defaults)
+    settings = connection.with_side_options(settings, common, warn)
     connection.reject_forgotten_profile(common, servers, settings)
     async with open_session(
         servers,
@@ -110,6 +105,7 @@ async def command_session(
         timeout_ms=timeout_ms(common["timeout"], settings.timeout_ms),
         client_id=settings.client_id,
         security=settings.client_security(printer.warn),
+        by_side={side: own.client_security(printer.warn) for side, own in settings.by_side.items()},
     ) as session:
         try:
             yield CommandSession(

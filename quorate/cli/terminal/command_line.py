@@ -36,6 +36,7 @@ _SERVERS: Final = ("--profile", "--zookeeper")
 """The options that mark a command as a client of a cluster, or of a ZooKeeper ensemble."""
 _FILE_SOURCES: Final[tuple[str, ...]] = ("--directory", "--dump")
 """The options with which a command reads files instead of servers."""
+_SIDE_SETTINGS: Final = ("--broker-command-config", "--controller-command-config")
 _STANDARD_NAMES: Final = {
     **{alias: name for alias, name in OPTION_SYNONYMS.items() if alias != "-p"},  # may be meant as a password
     "--bootstrap-server": "--bootstrap",
@@ -246,7 +247,7 @@ def _inherited(suggested: Line) -> list[str]:
         for name, text in running.servers(servers).items():
             values[name] = (text,) if text and not files else given.get(name)
         values[suggested.settings_option(servers)] = given.get(running.settings_option(servers))
-        values["--broker-command-config"] = given.get("--broker-command-config")
+        values |= {name: given.get(name) for name in _SIDE_SETTINGS}
     options: list[Sequence[str]] = [(name, *value) for name, value in values.items() if value]
     if _is_guessed_change(suggested):
         options = [_with_placeholder(option) for option in options]

@@ -14,6 +14,7 @@ from quorate.cluster.access import ClientSettings
 from quorate.metadata.command_errors import WrongUsage, option_value
 from quorate.metadata.reporting import Warn
 from quorate.network.addresses import Address, parse_server, parse_servers
+from quorate.network.sides import Side
 
 
 class NoClusterGiven(WrongUsage):
@@ -59,6 +60,17 @@ def resolve(
             "for a local cluster, run `quorate dev`",
         )
     return settings.servers, settings
+
+
+def with_side_options(settings: ClientSettings, common: Mapping[str, Any], warn: Warn) -> ClientSettings:
+    """Adds the settings of --broker-command-config and --controller-command-config. They replace a profile's."""
+    typed = {side: settings_in(file, warn) for side, file in _side_files(common).items()}
+    return attrs.evolve(settings, by_side={**settings.by_side, **typed})
+
+
+def _side_files(common: Mapping[str, Any]) -> dict[Side, pathlib.Path]:
+    files = {side: common.get(side.option.removeprefix("--").replace("-", "_")) for side in Side}
+    return {side: file for side, file in files.items() if file is not None}
 
 
 def settings_in(command_config: pathlib.Path | None, warn: Warn) -> ClientSettings:

@@ -71,6 +71,22 @@ CommandConfigOption = Annotated[
         help="Client settings: a .toml or .properties file.",
     ),
 ]
+BrokerConfigOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--broker-command-config",
+        metavar="FILE",
+        help="Client settings for the brokers, if --bootstrap names controllers and theirs differ.",
+    ),
+]
+ControllerConfigOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--controller-command-config",
+        metavar="FILE",
+        help="Client settings for the controllers, if --bootstrap names brokers and theirs differ.",
+    ),
+]
 ConfigArgument = Annotated[
     pathlib.Path,
     typer.Argument(metavar="CONFIG", help="The node's configuration: a .toml or .properties file."),

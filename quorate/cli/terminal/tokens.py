@@ -31,6 +31,8 @@ COMMON: Final = (
     "-o",
     "--timeout",
     "--command-config",
+    "--broker-command-config",
+    "--controller-command-config",
 )
 """The options of `options` that are also accepted before the command. All have a value."""
 _DASHES: Final = re.compile("-*[\u2010-\u2015\u2212][-\u2010-\u2015\u2212]*")

@@ -26,6 +26,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.offsets import EARLIEST, LATEST, offsets_request
 from quorate.network.addresses import Address, parse_server
 from quorate.network.connection import Failure, FailureKind
+from quorate.network.sides import Side, Sides
 from quorate.procedures.recovery.completion import (
     Expected,
     Partition,
@@ -72,7 +73,6 @@ async def evaluate_recovery(
     *,
     voters: int | None,
     disks: Disks | None,
-    at_brokers: RequestOptions,
     ignored_voters: Collection[int] = (),
 ) -> Verdict:
     """Checks whether a recovery is finished, by querying the quorum, the old voters and the brokers."""
@@ -85,12 +85,13 @@ async def evaluate_recovery(
             problems, never_recovered=view.cluster_id is not None and not is_successor(view.cluster_id)
         )
     image = await committed_image(session)
-    old = await ask_old_voters(view, image, ignored_voters, session.request_options)
+    options = session.request_options
+    old = await ask_old_voters(view, image, ignored_voters, options)
     problems += [*old.problems, *unfinished_steps(view, image, voters)]
     accepted = [*accepted_losses(image, voters), *old.accepted]
-    warnings = [*old.warnings, *await address_warnings(view, image, at_brokers), *remaining_risks(image)]
+    warnings = [*old.warnings, *await address_warnings(view, image, options), *remaining_risks(image)]
     if disks is not None and not recovery.holds_kafka_brokers(image):
-        missing, removed = await compare_offsets(image, disks, at_brokers)
+        missing, removed = await compare_offsets(image, disks, options)
         problems += missing
         warnings += removed
     return Verdict(
@@ -115,6 +116,8 @@ async def ask_old_voters(
             verdict.accepted.append(f"Old voter {node_id} at {address} was not asked.")
         elif address not in taken_over:
             addresses[f"Old voter {node_id} at {address}"] = parse_server(address)
+    if isinstance(options.security, Sides):
+        options.security.note(Side.CONTROLLERS, addresses.values())
     versions = await call_nodes({name: (server, API_VERSIONS) for name, server in addresses.items()}, options)
     for name, response in versions.items():
         if not isinstance(response, Failure):

@@ -27,9 +27,7 @@ from quorate.procedures.replicas.log_comparison import compare_logs
 from quorate.procedures.replicas.longest_log import LongestLogElection
 
 
-async def plan_election(
-    session: Session, at_brokers: Session, *, allows_uncertain: bool
-) -> tuple[LongestLogElection, Outcomes]:
+async def plan_election(session: Session, *, allows_uncertain: bool) -> tuple[LongestLogElection, Outcomes]:
     """Returns the election for the held partitions, and an error for each other partition without a leader."""
     image = await committed_image(session)
     if has_counters_to_raise(image):
@@ -56,7 +54,7 @@ async def plan_election(
         topic_partition: tuple(id for id in ids if id not in lightweight)
         for topic_partition, ids in sorted(assignments.items())
     }
-    listeners = await _usable_listeners(at_brokers, image, replicas)
+    listeners = await _usable_listeners(session, image, replicas)
     shutting_down = {
         broker.id for broker in image.cluster.brokers.values() if broker.state is RegistrationState.STOPPING
     }
@@ -64,7 +62,7 @@ async def plan_election(
         session=session,
         assignments=assignments,
         comparisons=await compare_logs(
-            at_brokers, replicas, listeners=listeners, former_isrs=former_isrs, shutting_down=shutting_down
+            session, replicas, listeners=listeners, former_isrs=former_isrs, shutting_down=shutting_down
         ),
         allows_uncertain=allows_uncertain,
         is_held=True,

@@ -42,7 +42,7 @@ def cluster(site, monkeypatch):
 
 async def run(cluster, **options):
     options = {"allows_uncertain": False, "dry_run": False, "yes": True} | options
-    await recover.recover_partitions(cluster, cluster, **options)
+    await recover.recover_partitions(cluster, **options)
     return cluster.state.partition("t").leader
 
 

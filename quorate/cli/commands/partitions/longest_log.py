@@ -42,11 +42,10 @@ async def elect_longest_logs(
     remedy = "see docs/leaders.md#if-the-command-skips-a-partition"
     await confirm_and_elect(
         session,
-        session,
         partial(_plan, session, requested, allows_uncertain=allows_uncertain),
         warnings=await impact.hidden_topic_warnings(session) if requested is None else [],
         remedy=lambda silent: (
-            f"check that --bootstrap and --command-config are for a listener of the brokers, and {remedy}"
+            f"name a broker with --bootstrap, or add --broker-command-config, and {remedy}"
             if any(log.is_online for log in silent)
             else remedy
         ),
@@ -111,7 +110,6 @@ async def _compare(
 
 async def confirm_and_elect(
     session: CommandSession,
-    at_brokers: Session,
     plan: Planner,
     *,
     warnings: Sequence[str] = (),
@@ -125,7 +123,7 @@ async def confirm_and_elect(
     """
     election, others = await plan()
     comparisons = election.comparisons
-    minimums = await _read_minimums(at_brokers, election.assignments)
+    minimums = await _read_minimums(session, election.assignments)
     warnings = [*warnings, *_warnings(comparisons, minimums, allows_uncertain=election.allows_uncertain)]
     session.printer.warn(warnings)
     result = await election.preview()

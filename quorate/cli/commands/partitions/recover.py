@@ -6,12 +6,10 @@ It compares the logs of each partition's replicas, and elects the newest after c
 
 from typing import Annotated
 
-import attrs
 import typer
 
-from quorate.admin.client.session import Session
 from quorate.cli.commands.partitions.longest_log import confirm_and_elect
-from quorate.cli.terminal.command import BrokerConfigOption, CommandSession, cluster_command, credentials_from
+from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.impact import DryRunOption
 from quorate.cli.terminal.options import YesOption
 from quorate.procedures.replicas.longest_log import ElectionResult, LongestLogElection
@@ -30,7 +28,6 @@ _REMEDY_IF_UNANSWERED = (
 @cluster_command
 async def recover(
     session: CommandSession,
-    broker_config: BrokerConfigOption = None,
     allow_uncertain: _UncertainOption = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -41,26 +38,22 @@ async def recover(
     This command compares the logs of all replicas, asks for confirmation, and elects the newest. Exit code 1 if any
     partition stays offline.
     """
-    at_brokers = (
-        session if broker_config is None else attrs.evolve(session, security=credentials_from(broker_config))
-    )
-    await recover_partitions(session, at_brokers, allows_uncertain=allow_uncertain, dry_run=dry_run, yes=yes)
+    await recover_partitions(session, allows_uncertain=allow_uncertain, dry_run=dry_run, yes=yes)
 
 
 async def recover_partitions(
-    session: CommandSession, at_brokers: Session, *, allows_uncertain: bool, dry_run: bool, yes: bool
+    session: CommandSession, *, allows_uncertain: bool, dry_run: bool, yes: bool
 ) -> None:
     """Compares the logs of each held partition's replicas, and elects the newest after confirmation."""
     # The image is slow to import, and no other command of this group needs it.
     from quorate.procedures.recovery.former_isr_election import plan_election
 
     async def plan() -> tuple[LongestLogElection, ElectionResult]:
-        election, skipped = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
+        election, skipped = await plan_election(session, allows_uncertain=allows_uncertain)
         return election, ElectionResult(outcomes=skipped, leaders={})
 
     await confirm_and_elect(
         session,
-        at_brokers,
         plan,
         remedy=lambda silent: _REMEDY_IF_UNANSWERED if silent else _REMEDY,
         dry_run=dry_run,

@@ -16,7 +16,7 @@ from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import check_reachable, quorum_view
 from quorate.admin.client.running_brokers import with_broker_findings
 from quorate.cli.commands.quorum.status import headline
-from quorate.cli.terminal.command import BrokerConfigOption, CommandSession, cluster_command, credentials_from
+from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.command_line import related, with_target
 from quorate.cli.terminal.output import announce
 from quorate.cluster.node_client import PROBE_MS
@@ -61,7 +61,6 @@ async def check_recovery(
     session: CommandSession,
     inventory: _InventoryOption = None,
     voter_count: _VotersOption = None,
-    broker_config: BrokerConfigOption = None,
     ignored: _IgnoredVoterOption = None,
     wait: _WaitOption = False,
 ) -> None:
@@ -73,9 +72,6 @@ async def check_recovery(
     In an ensemble, every member with a server line must have the new tree, and every participant must vote.
     """
     session = _with_timeouts(session, waits=wait)
-    broker_options = session.request_options
-    if broker_config is not None:
-        broker_options = attrs.evolve(broker_options, security=credentials_from(broker_config))
 
     @functools.cache
     def read_disks(cluster_id: str | None) -> Disks | None:
@@ -88,12 +84,7 @@ async def check_recovery(
         check_reachable(view)
         disks = read_disks(view.cluster_id)
         return view, await evaluate_recovery(
-            session,
-            view,
-            voters=voter_count,
-            disks=disks,
-            at_brokers=broker_options,
-            ignored_voters=ignored or (),
+            session, view, voters=voter_count, disks=disks, ignored_voters=ignored or ()
         )
 
     view, verdict = await last_result(check, session.given_timeout_s, waits=wait)
