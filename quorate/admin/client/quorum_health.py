@@ -27,15 +27,12 @@ from quorate.server.reported_quorums import (
 
 LAGGING_MS: Final = 5_000
 """A voter that has not caught up for this time is lagging, and would be a poor leader."""
-DISPLAY_NAMES: Final = {
-    "in step": "in sync",
-    "answers": "reachable",
-    "silent": "not fetching",
-    "asked": "unknown",
-}
-"""The text output's names for roles and states whose JSON values keep an older name."""
 EMPTY_MEMBER: Final = "run `quorate storage set-aside` for it, and start it"
 """The advice for emptying an ensemble member, which corresponds to reformatting a controller."""
+UNREACHABLE_REMEDY: Final = (
+    "check the listeners, certificate and firewall of each unreachable voter, because its peers may not reach it "
+    "either. If only this host is affected, use a host and client settings that reach all voters"
+)
 _SEVERAL_ENSEMBLES_REMEDY: Final = (
     f"keep one of them. On every member of the others: stop it, {EMPTY_MEMBER}. Changes that were written to the "
     "other ensembles are lost"
@@ -78,6 +75,30 @@ class Implementation(enum.StrEnum):
 
     QUORATE = "quorate"
     KAFKA = "kafka"
+
+
+class ReplicaState(enum.StrEnum):
+    """A replica's state. The values appear in JSON output."""
+
+    IN_SYNC = "in step"
+    LAGGING = "lagging"
+    CATCHING_UP = "catching up"
+    NOT_FETCHING = "silent"
+    REACHABLE = "answers"
+    """It responds, and there is no leader to report its lag."""
+    DISK_STALLED = "disk stalled"
+    NO_VOTE = "no vote"
+    DOWN = "unreachable"
+    """It responds neither to this host nor, as far as is known, to the leader."""
+
+
+DISPLAY_NAMES: Final[Mapping[str, str]] = {
+    ReplicaState.IN_SYNC: "in sync",
+    ReplicaState.REACHABLE: "reachable",
+    ReplicaState.NOT_FETCHING: "not fetching",
+    "asked": "unknown",
+}
+"""The text output's names for roles and states whose JSON values keep an older name."""
 
 
 @attrs.frozen(kw_only=True)
@@ -123,21 +144,26 @@ class Replica:
         return self.error is None and self.no_vote is None
 
     @property
-    def state(self) -> str:
-        """The state in one word. A node that does not respond is unreachable, whatever the leader reports."""
+    def has_responded(self) -> bool:
+        """Whether this host could query the node. A response that denies the principal is a response too."""
+        return self.address is not None and self.error is None and self.not_asked is None
+
+    @property
+    def state(self) -> ReplicaState:
+        """The state by the node's own response and the leader's report. See also `QuorumView.in_sync_voters`."""
         if self.error is not None:
-            return "unreachable"
+            return ReplicaState.DOWN
         if self.no_vote is not None:
-            return "no vote"
+            return ReplicaState.NO_VOTE
         if self.disk_stalled:
-            return "disk stalled"
+            return ReplicaState.DISK_STALLED
         if self.leaderless:
-            return "answers"
+            return ReplicaState.REACHABLE
         if self.fetched_ms_ago is not None and self.fetched_ms_ago > LAGGING_MS:
-            return "silent"
+            return ReplicaState.NOT_FETCHING
         if self.caught_up_ms_ago is None:
-            return "catching up"
-        return "lagging" if self.caught_up_ms_ago > LAGGING_MS else "in step"
+            return ReplicaState.CATCHING_UP
+        return ReplicaState.LAGGING if self.caught_up_ms_ago > LAGGING_MS else ReplicaState.IN_SYNC
 
     def document(self) -> dict[str, Any]:
         directory = None if self.directory_id is None else uuid_to_text(self.directory_id)
@@ -148,7 +174,7 @@ class Replica:
             "address": self.address,
             "directory_id": directory,
             "leader": self.leads,
-            "state": self.state,
+            "state": self.state.value,
             "log_end_offset": self.log_end_offset,
             "lag": self.lag,
             "last_fetch_ms_ago": self.fetched_ms_ago,
@@ -205,8 +231,38 @@ class QuorumView:
     def is_reachable(self) -> bool:
         return self.leader_id is not None or any(replica.error is None for replica in self.replicas)
 
+    @property
+    def unreachable_voters(self) -> frozenset[int]:
+        """The running voters that this host could not query, although it could query another voter.
+
+        They count as lagging. A voter that accepts no connections still fetches, so the leader reports it as in sync,
+        but no peer can ask for its vote or follow it. A host that reaches no voter, such as one that may connect only
+        to brokers, has no evidence of that fault. Voters that are down are left out, because their state is known.
+        """
+        if not any(voter.has_responded for voter in self.voters):
+            return frozenset()
+        return frozenset(voter.id for voter in self.voters if voter.id is not None and voter.not_asked)
+
+    @property
+    def in_sync_voters(self) -> frozenset[int]:
+        """The voters that are in sync by the leader's report, without `unreachable_voters`."""
+        in_sync = (voter.id for voter in self.voters if voter.state is ReplicaState.IN_SYNC)
+        return frozenset(id for id in in_sync if id is not None) - self.unreachable_voters
+
     def problems(self) -> list[str]:
         """Returns the problems to show to the operator. A healthy quorum has none."""
+        return [*self.certain_problems(), *self.unreachable_problems()]
+
+    def unreachable_problems(self) -> list[str]:
+        """Describes each of `unreachable_voters`. The fault may be the voter's, or this host's."""
+        return [
+            f"voter {voter.id} is unreachable from this host at {voter.address}, unlike other voters: {voter.not_asked}"
+            for voter in self.voters
+            if voter.id in self.unreachable_voters
+        ]
+
+    def certain_problems(self) -> list[str]:
+        """Returns the problems that do not depend on what this host can reach."""
         problems = [] if (several := describe_conflict(self.quorums)) is None else [several]
         if self.leader_id is None and self.is_reachable:
             problems += ["there is no active controller", *self._majority_messages()]
@@ -236,11 +292,11 @@ class QuorumView:
         return [*self._mixed_quorum_notes(), *self.voter_notes(), *self.broker_notes]
 
     def voter_notes(self) -> list[str]:
-        """Returns a note for each voter that runs but is unreachable from this host. Clients need only brokers."""
+        """Returns a note for each running voter if this host reaches none of them. Clients need only brokers."""
         return [
             f"Voter {voter.id} is unreachable from this host at {voter.address}, so its status is the leader's report."
             for voter in self.voters
-            if voter.not_asked
+            if voter.not_asked and voter.id not in self.unreachable_voters
         ]
 
     def _mixed_quorum_notes(self) -> list[str]:
@@ -250,7 +306,7 @@ class QuorumView:
         candidates = [voter for voter in self.voters if voter.kind is Implementation.QUORATE]
         if not kafka_leads or not candidates:
             return []
-        best = min(candidates, key=lambda voter: voter.state != "in step")
+        best = min(candidates, key=lambda voter: voter.id not in self.in_sync_voters)
         return [f"{_KAFKA_LEADS} To let Quorate lead, run `quorate quorum move-leader {best.id}`."]
 
     @property
@@ -288,7 +344,7 @@ class QuorumView:
                 is_mixed = any(replica.kind is Implementation.KAFKA for replica in self.replicas)
                 condition = "to make the new controller a voter" if is_mixed else "if its former disk is lost"
                 return f"{condition}, run `quorate quorum replace-controller {replaced[0]}`"
-            return self._start_remedy()
+            return self._start_remedy() or (UNREACHABLE_REMEDY if self.unreachable_voters else None)
         if self.has_no_voters:
             return _NO_VOTERS_REMEDY.format(cluster_id=self.cluster_id)
         if self._has_lost_majority and self.is_unused:

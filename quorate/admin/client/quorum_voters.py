@@ -14,7 +14,7 @@ import attrs
 import trio
 
 from quorate.admin.client.brokers import LIST_CONTROLLERS
-from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView, Replica
+from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView, Replica, ReplicaState
 from quorate.admin.client.quorum_view import describe_quorum, is_from_ensemble, quorum_view, replicas_of
 from quorate.admin.client.session import Session, call_nodes
 from quorate.cluster.node_client import API_VERSIONS, call_node
@@ -395,17 +395,19 @@ async def _find_replica_address(
 
 
 def working_voters(view: QuorumView) -> set[int]:
-    """Returns the voters that count for a commit. One that responds to this client may still not reach the leader."""
-    return {voter.id for voter in view.voters if voter.id is not None and _failure(voter) is None}
+    """Returns the voters that count for a commit and an election. One that responds may still not reach the leader."""
+    return {voter.id for voter in view.voters if voter.id is not None and _failure(view, voter) is None}
 
 
-def _failure(voter: Replica) -> str | None:
+def _failure(view: QuorumView, voter: Replica) -> str | None:
     if not voter.can_vote:
         return voter.error or voter.no_vote
     if voter.disk_stalled:
         return "its disk has stalled"
-    if voter.state == "silent":
+    if voter.state is ReplicaState.NOT_FETCHING:
         return "it does not fetch from the leader"
+    if voter.id in view.unreachable_voters:
+        return f"it is unreachable from this host, so its peers may not reach it either: {voter.not_asked}"
     return voter.not_asked if voter.fetched_ms_ago is None else None
 
 
@@ -420,7 +422,7 @@ async def check_majority(session: Session, steps: tuple[Step, ...]) -> None:
                 f"Without controller {removed} there would be no majority.",
                 where=f"{len(remaining)} voters would remain, and {reachable} of them respond",
                 why="\n".join(
-                    f"{voter.id}: {_failure(voter)}" for voter in view.voters if voter.id not in alive
+                    f"{voter.id}: {_failure(view, voter)}" for voter in view.voters if voter.id not in alive
                 )
                 or None,
                 remedy="restart the voters that do not respond, or remove one of them instead",

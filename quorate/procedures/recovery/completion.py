@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import attrs
 
-from quorate.admin.client.quorum_health import Implementation, QuorumView
+from quorate.admin.client.quorum_health import Implementation, QuorumView, ReplicaState
 from quorate.admin.text.wording import plural
 from quorate.controller.handlers import former_isr, recovery
 from quorate.controller.handlers.roll_call import roll_call_brokers
@@ -171,7 +171,9 @@ def _absent_brokers(view: QuorumView, image: MetadataImage) -> list[int]:
     A copied registration stays unfenced until its session expires, so only a Fetch proves that a broker is running.
     """
     fetching = {
-        replica.id for replica in view.replicas if replica.id is not None and replica.state == "in step"
+        replica.id
+        for replica in view.replicas
+        if replica.id is not None and replica.state is ReplicaState.IN_SYNC
     }
     expected: set[int] = {*image.cluster.brokers, *image.awaited_brokers}
     return sorted(

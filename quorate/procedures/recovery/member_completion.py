@@ -6,7 +6,7 @@ The new log knows only the members that have joined. So the server lines say who
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from quorate.admin.client.quorum_health import EMPTY_MEMBER, QuorumView
+from quorate.admin.client.quorum_health import EMPTY_MEMBER, QuorumView, ReplicaState
 from quorate.admin.client.session import Session, call_nodes
 from quorate.ensemble.agreement import servers_of
 from quorate.ensemble.settings import Server
@@ -63,7 +63,7 @@ def _unfinished_members(
 ) -> Iterator[str]:
     participants = {member_id for member_id, server in listed.items() if not server.is_observer}
     voting = {voter.id for voter in view.voters}
-    in_sync = {replica.id for replica in view.replicas if replica.state == "in step"}
+    in_sync = {replica.id for replica in view.replicas if replica.state is ReplicaState.IN_SYNC}
     for member_id, response in sorted(responses.items()):
         if isinstance(response, Failure):
             yield (

@@ -26,3 +26,4 @@ def view_of(kinds, leader_id=1, **changes):
 
 
 DOWN = {"error": "connection refused", "kind": None}
+UNREACHABLE = {"not_asked": "certificate verify failed", "kind": None}

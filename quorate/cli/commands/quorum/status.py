@@ -2,16 +2,23 @@
 
 import datetime
 import math
-from typing import Annotated
+from typing import Annotated, Final
 
 import trio
 import typer
 
-from quorate.admin.client.quorum_health import DISPLAY_NAMES, Implementation, QuorumView, Replica
+from quorate.admin.client.node_state import NodeState
+from quorate.admin.client.quorum_health import (
+    DISPLAY_NAMES,
+    UNREACHABLE_REMEDY,
+    Implementation,
+    QuorumView,
+    Replica,
+)
 from quorate.admin.client.quorum_view import check_reachable, quorum_view
 from quorate.admin.client.running_brokers import has_guardrails, with_broker_findings, with_broker_notes
 from quorate.admin.text.table import Table
-from quorate.admin.text.wording import plural
+from quorate.admin.text.wording import node_names, plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.command_line import with_target
 from quorate.cli.terminal.explain import translate
@@ -20,6 +27,9 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
 from quorate.network import cluster_client
+
+_UNREACHABLE_WAIT_S: Final = 30
+"""How long --until-healthy waits for an unreachable voter by default. Unlike lag, that fault does not pass."""
 
 
 @cluster_command
@@ -54,15 +64,16 @@ def headline(view: QuorumView) -> str:
 def _table(view: QuorumView) -> Table:
     """Returns the table of nodes. It has a KIND column only if there is a Kafka node."""
     if all(replica.kind is not Implementation.KAFKA for replica in view.replicas):
-        return Table(_TITLES, [_row(replica) for replica in view.replicas])
-    return Table((*_TITLES, "KIND"), [(*_row(replica), replica.kind) for replica in view.replicas])
+        return Table(_TITLES, [_row(view, replica) for replica in view.replicas])
+    return Table((*_TITLES, "KIND"), [(*_row(view, replica), replica.kind) for replica in view.replicas])
 
 
-def _row(replica: Replica) -> tuple[object, ...]:
+def _row(view: QuorumView, replica: Replica) -> tuple[object, ...]:
+    is_unreachable = replica.role == "voter" and replica.id in view.unreachable_voters
     return (
         replica.id,
         "leader" if replica.leads else DISPLAY_NAMES.get(replica.role, replica.role),
-        DISPLAY_NAMES.get(replica.state, replica.state),
+        NodeState.UNREACHABLE if is_unreachable else DISPLAY_NAMES.get(replica.state, replica.state),
         replica.address,
         replica.log_end_offset,
         replica.lag,
@@ -93,17 +104,19 @@ async def watch(
     """Prints the quorum status periodically.
 
     With --output json, each line is the document of `quorum status`. Ends at Ctrl-C, --count or --until-healthy. The
-    exit code is that of the last status. If --timeout is given, --until-healthy gives up after it.
+    exit code is that of the last status. If --timeout is given, --until-healthy gives up after it. Otherwise it gives
+    up only if a running voter stays unreachable from this host for 30 seconds, although another voter responds.
 
     In a line of text, `hw` is the high watermark, `*` marks the leader, `?` is unknown, and `1:-3` means that node 1 is
     three records behind.
     """
     limit_s = session.given_timeout_s if until_healthy else None
     deadline = math.inf if limit_s is None else trio.current_time() + limit_s
+    unreachable = _UnreachableVoters()
     printed = 0
     while True:
         # A status that has begun is finished, so that the error can say what is wrong.
-        failure = await _watch_once(session)
+        view, failure = await _watch_once(session)
         printed += 1
         if printed == count or (until_healthy and failure is None):
             break
@@ -113,20 +126,44 @@ async def watch(
                 why=failure.why or failure.what,
                 remedy=failure.remedy or "run `quorate quorum status`, or raise --timeout",
             )
+        if until_healthy and limit_s is None and view is not None:
+            unreachable.check(view, trio.current_time())
         await trio.sleep_until(min(trio.current_time() + interval, deadline))
     if failure is not None:
         raise failure
 
 
-async def _watch_once(session: CommandSession) -> ExplainedError | None:
-    """Asks the quorum, and prints one line. Returns None if it is healthy."""
+class _UnreachableVoters:
+    """Limits the wait for unreachable voters. Only a response restarts it, because such a voter can cause elections."""
+
+    def __init__(self) -> None:
+        self._since_s: dict[int | None, float] = {}
+
+    def check(self, view: QuorumView, now_s: float) -> None:
+        """Raises `TimedOut` if a voter has been unreachable for too long."""
+        for voter in view.voters:
+            if voter.id in view.unreachable_voters:
+                self._since_s.setdefault(voter.id, now_s)
+            elif voter.has_responded and not voter.leaderless:
+                self._since_s.pop(voter.id, None)
+        overdue = {id for id in view.unreachable_voters if now_s - self._since_s[id] >= _UNREACHABLE_WAIT_S}
+        if overdue:
+            raise TimedOut(
+                f"This host has not reached {node_names('voter', overdue)} for {_UNREACHABLE_WAIT_S} s.",
+                why="\n".join(view.problems()),
+                remedy=UNREACHABLE_REMEDY,
+            )
+
+
+async def _watch_once(session: CommandSession) -> tuple[QuorumView | None, ExplainedError | None]:
+    """Asks the quorum, and prints one line. Returns the status, if any, and the error if it is not healthy."""
     try:
         view = await quorum_view(session)
     except (cluster_client.NoResponse, RequestRejected) as error:
         failure = translate(error)
         session.printer.line({"time": _now(), "error": failure.document()}, f"{_now()}  {failure.what}")
-        return failure
-    return _watch_line(session, view)
+        return None, failure
+    return view, _watch_line(session, view)
 
 
 def _watch_line(session: CommandSession, view: QuorumView) -> ExplainedError | None:
