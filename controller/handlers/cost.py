@@ -21,7 +21,7 @@ LONG_REQUEST_COST: Final = 1_000
 """A request that costs more runs in a worker thread."""
 
 _BYTES_PER_UNIT: Final = 8
-_BYTES_PER_ISR: Final = 32
+_BYTES_PER_ISR: Final = 64
 _VALUE_BYTES_PER_UNIT: Final = 64
 _VISITS_PER_UNIT: Final = 10
 _FREED_PER_UNIT: Final = 30

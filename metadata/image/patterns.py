@@ -105,6 +105,7 @@ class Pattern:
         "pickers",
         "positions",
         "read_replicas",
+        "recovery",
         "size",
         "traits",
         "weight",
@@ -112,11 +113,12 @@ class Pattern:
 
     def __init__(self, positions: Positions) -> None:
         self.positions: Final = positions
-        # Loops over many rows read these four, and a slot is faster than the field of a tuple.
+        # Loops over many rows read these five, and a slot is faster than the field of a tuple.
         self.size: Final = positions.size
         self.leader: Final = positions.leader
         self.others: Final = positions.others
         self.isr: Final = positions.isr
+        self.recovery: Final = positions.recovery
         shared = _SHARED[self.size, _traits(positions)]
         self.read_replicas: Final = shared.read_replicas
         """Reads a row's replicas, given a page's `brokers` column and the byte at which the row begins."""

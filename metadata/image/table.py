@@ -242,6 +242,8 @@ class Table:
     Invariant: it equals a count of the rows, and has no zeros. A partition from ZooKeeper may list a broker twice. The
     second listing may count as a replica that is out of sync, which costs a needless search.
     """
+    assignments: object = attrs.Factory(object)
+    """A token that two tables share only if no row was added or replaced between them."""
 
     def count(self, trait: Trait, broker_id: int = NO_LEADER) -> int:
         """Returns how many partitions have this trait, or how many of the broker's replicas."""
@@ -281,6 +283,7 @@ class TableEdit:
     def __init__(self, base: Table) -> None:
         self.pages = [*base.pages]
         self._base = base
+        self._assignments = base.assignments
         self._full = bytearray(base.full)
         self._own_states: set[int] = set()
         """The numbers of the pages whose `patterns` and `epochs` are copies, which this edit may change."""
@@ -420,7 +423,8 @@ class TableEdit:
         for key, difference in self._count_changes.items():
             count = self._base.counts.get(key, 0) + difference
             new_counts[key] = count if count else None  # None removes the key
-        return Table(self.pages, bytes(self._full[: len(self.pages)]), patched(self._base.counts, new_counts))
+        counts = patched(self._base.counts, new_counts)
+        return Table(self.pages, bytes(self._full[: len(self.pages)]), counts, self._assignments)
 
     def _first_page_with_room(self) -> int:
         """Returns the number of the first page with a free slot. If all pages are full, it appends one."""
@@ -491,6 +495,7 @@ class TableEdit:
         page = self._with_own_states(page_number)
         if page_number not in self._own_assignments:
             self._own_assignments.add(page_number)
+            self._assignments = object()
             page.topic_ids = page.topic_ids[:]
             page.indexes = page.indexes[:]
             page.starts = page.starts[:]

@@ -11,6 +11,7 @@ from typing import ClassVar
 import attrs
 
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.isr_rows import skip_usual_topics
 from quorate.metadata.values import value_class
 
 
@@ -163,6 +164,8 @@ class AlterPartitionRequestPartitionData:
 class AlterPartitionRequestTopicData:
     topic_id: uuid.UUID
     partitions: tuple[AlterPartitionRequestPartitionData, ...] = ()
+
+    skip_usual = staticmethod(skip_usual_topics)
 
 
 @attrs.frozen(kw_only=True)

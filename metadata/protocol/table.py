@@ -507,7 +507,7 @@ def _error_finder(value_class: type) -> Callable[[Any, ErrorCode], bool]:
             items = getattr(value, name)
             if items is None or type(items) is Encoded:
                 continue
-            if type(items) is Skimmed:
+            if isinstance(items, Skimmed):
                 items = items.unusual
             if any(find_in(item, code) for item in (items if type(items) is tuple else (items,))):
                 return True

@@ -255,8 +255,8 @@ def test_only_large_isr_changes_and_deletions_are_long(node: SteppedController) 
 
     isrs = AlterPartitionRequest(broker_id=1, broker_epoch=0, topics=())
     topics = tuple(DeleteTopicState(name=name) for name in "abcd")
-    assert not is_long(isrs, size_bytes=16_000)
-    assert is_long(isrs, size_bytes=40_000)
+    assert not is_long(isrs, size_bytes=60_000)
+    assert is_long(isrs, size_bytes=70_000)
     assert not is_long(DeleteTopicsRequest(topics=topics[:2], timeout_ms=1))
     assert is_long(DeleteTopicsRequest(topics=topics, timeout_ms=1))
 

@@ -7,6 +7,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.protocol.reading import Packed
 from tests.e2e.differential.plan import CONTROLLER_ID
 from tests.e2e.differential.side import Key, Side
 
@@ -50,7 +51,7 @@ def _leaves(side: Side, part: Any, subject: Key | str, path: str) -> Iterator[tu
             for one in value:
                 index = one.partition_id if name == "partition_result" else one.partition_index
                 yield from _leaves(side, one, Key(topic, index), "response")
-        elif isinstance(value, tuple) and attrs.has(type(value[0])):
+        elif isinstance(value, tuple | Packed) and attrs.has(type(value[0])):
             for position, one in enumerate(value):
                 label = _label(one) or f"number {position}"
                 yield from _leaves(side, one, subject, f"{path}.{name}[{label}]")

@@ -7,9 +7,9 @@ from quorate.metadata.image import kafka_runs
 from tests.controller.model.planted_bugs import Bug
 
 BUGS: Final = {
-    "fenced-follower-joins": Bug(alter_partition._check_members, "or not broker.is_active", "", 0),
+    "fenced-follower-joins": Bug(alter_partition._Alteration._is_eligible, "or not broker.is_active", "", 0),
     "stale-epoch-counts": Bug(
-        alter_partition._check_epochs, "proposal.partition_epoch < partition_epoch", "False", 0
+        alter_partition._Alteration._alter, "sent_partition_epoch < partition_epoch", "False", 0
     ),
     "crash-counts-as-clean": Bug(
         registration._restart, "request.previous_broker_epoch == existing.epoch", "True", 3
