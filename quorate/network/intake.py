@@ -11,6 +11,8 @@ from typing import Final, Protocol
 
 import trio
 
+from quorate.metadata.protocol.brokers import AlterPartitionRequest
+from quorate.metadata.protocol.isr_rows import SKIMMED_VERSION
 from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
 from quorate.network.workers import NO_FULL_COLLECTIONS
 
@@ -31,6 +33,16 @@ _HUGE_BYTES: Final = 256 * 1024
 
 Decoding it would trigger one, and visiting a million objects blocks the event loop for a fifth of a second.
 """
+_SKIMMED_HEADER: Final = AlterPartitionRequest.api_key.to_bytes(2) + SKIMMED_VERSION.to_bytes(2)
+
+
+def is_large(frame: bytes) -> bool:
+    """Tells whether a request waits for the memory budget, and is decoded in a worker thread.
+
+    AlterPartition is only skimmed, which takes less time than a handover to the thread. One that cannot be skimmed
+    takes no longer than a turn of medium requests.
+    """
+    return len(frame) > (TURN_BYTES if frame.startswith(_SKIMMED_HEADER) else LARGE_REQUEST_BYTES)
 
 
 class Sender(Protocol):
@@ -54,11 +66,11 @@ class Intake:
         self._received_bytes = 0
         self._max_received_bytes = max(MAX_RECEIVED_BYTES, 4 * frame_bytes)
 
-    def try_charge_this_turn(self, frame_bytes: int) -> bool:
+    def try_charge_this_turn(self, frame: bytes) -> bool:
         """Counts a request above `SMALL_REQUEST_BYTES` against this turn. Returns False if it must wait instead."""
-        if frame_bytes > LARGE_REQUEST_BYTES or self._turn_bytes >= TURN_BYTES:
+        if is_large(frame) or self._turn_bytes >= TURN_BYTES:
             return False
-        self._turn_bytes += frame_bytes
+        self._turn_bytes += len(frame)
         return True
 
     async def next_turn(self) -> None:

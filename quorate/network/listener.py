@@ -44,7 +44,7 @@ from quorate.network.authentication import Reauthentication, Security, ServerPla
 from quorate.network.call import ANONYMOUS, Call, Decode, Service, advertised, predecode
 from quorate.network.connection_limits import ConnectionKind, ConnectionLimiter, Limits, Refusal
 from quorate.network.direct_socket import DirectSocket, accept_now
-from quorate.network.intake import SMALL_REQUEST_BYTES, Intake
+from quorate.network.intake import SMALL_REQUEST_BYTES, Intake, is_large
 from quorate.network.poller import READ_BYTES
 from quorate.network.supervision import survive, surviving
 from quorate.network.workers import Worker
@@ -439,9 +439,7 @@ class _Connection:
             )
             is_busy = self._pending or self.unread_bytes
             waits = had_its_share or self._muted_until_ms or (is_busy and self._is_backlogged)
-            if waits or (
-                len(frame) > SMALL_REQUEST_BYTES and not self._intake.try_charge_this_turn(len(frame))
-            ):
+            if waits or (len(frame) > SMALL_REQUEST_BYTES and not self._intake.try_charge_this_turn(frame)):
                 self._deferred_frame = frame
                 return
             self._handle_frame(frame, self._decode)
@@ -456,7 +454,7 @@ class _Connection:
             await self._reader_waits.park()
         if self._muted_until_ms:
             await self._stay_muted()
-        if self._deferred_frame is not None and len(self._deferred_frame) > LARGE_REQUEST_BYTES:
+        if self._deferred_frame is not None and is_large(self._deferred_frame):
             await self._handle_large_frame(self._deferred_frame)
         else:
             await self._intake.next_turn()

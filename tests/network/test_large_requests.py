@@ -2,6 +2,7 @@
 
 import gc
 import threading
+import uuid
 from collections.abc import Callable
 from typing import Any
 
@@ -12,6 +13,7 @@ import trio.testing
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import sizes
+from quorate.metadata.protocol.brokers import AlterPartitionRequest, AlterPartitionRequestTopicData
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.framing import framed
 from quorate.metadata.protocol.table import decode_response
@@ -22,8 +24,8 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsResponse,
 )
 from quorate.network import call as call_module
-from quorate.network import intake
-from quorate.network.call import Call, envelope_of, handle_envelope
+from quorate.network import intake, listener
+from quorate.network.call import Call, envelope_of, handle_envelope, predecode
 from tests.metadata.protocol.long_lists import long_request
 from tests.network.listener_rig import UNREGISTER, RecordingService, respond, serving, unregister
 
@@ -190,15 +192,36 @@ async def test_incomplete_requests_share_one_limit_of_bytes(monkeypatch: pytest.
         assert "9500 bytes of incomplete or waiting requests" in logs[0]["why"]
 
 
+@pytest.mark.parametrize(
+    ("version", "topics", "is_inline"), [(3, 3_000, True), (3, 4_000, False), (2, 3_000, False)]
+)
+async def test_an_isr_change_is_skimmed_in_the_event_loop_up_to_a_turns_bytes(
+    monkeypatch: pytest.MonkeyPatch, version: int, topics: int, is_inline: bool
+) -> None:
+    in_threads = []
+    monkeypatch.setattr(listener, "predecode", lambda frame: in_threads.append(frame) or predecode(frame))
+    topic = AlterPartitionRequestTopicData(topic_id=uuid.UUID(int=1))
+    request = AlterPartitionRequest(broker_id=1, topics=(topic,) * topics)
+    async with serving() as served:
+        served.service.serves |= {request.api_key}
+        client = served.connect()
+        await client.send(request, version, 1)
+        await client.send(unregister(1), 0, 2)
+        await settle_until(lambda: len(served.service.calls) == 1 + is_inline)
+
+        assert served.service.calls[0].request == request
+        assert bool(in_threads) is not is_inline
+
+
 async def test_one_turn_decodes_a_limited_number_of_bytes() -> None:
     shared = intake.Intake(frame_bytes=2**20)
 
-    fitting = sum(shared.try_charge_this_turn(sizes.LARGE_REQUEST_BYTES) for _ in range(100))
+    fitting = sum(shared.try_charge_this_turn(bytes(sizes.LARGE_REQUEST_BYTES)) for _ in range(100))
     await shared.next_turn()
 
     assert fitting == intake.TURN_BYTES // sizes.LARGE_REQUEST_BYTES
-    assert shared.try_charge_this_turn(sizes.LARGE_REQUEST_BYTES)
-    assert not shared.try_charge_this_turn(sizes.LARGE_REQUEST_BYTES + 1)
+    assert shared.try_charge_this_turn(bytes(sizes.LARGE_REQUEST_BYTES))
+    assert not shared.try_charge_this_turn(bytes(sizes.LARGE_REQUEST_BYTES + 1))
 
 
 async def test_full_garbage_collections_wait_while_a_huge_request_is_in_progress() -> None:
