@@ -20,7 +20,7 @@ from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import PendingBatch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.kafka_runs import LARGE_BATCH_RECORDS, RecentBatches
+from quorate.metadata.image.kafka_runs import MIN_RECENT_RECORDS, RecentBatches
 from quorate.metadata.image.runs import Run, encode_run
 from quorate.metadata.image.transactions import is_marker
 from quorate.metadata.records import AnyDataRecord
@@ -70,7 +70,7 @@ class UncommittedState:
         limits: EngineLimits = DEFAULT_LIMITS,
         recent: RecentBatches | None = None,
     ) -> None:
-        """Starts from `image`. The records of large batches are cached in `recent`."""
+        """Starts from `image`. The records of all but the smallest batches are cached in `recent`."""
         self._recent = recent
         self._limits = limits
         self.image = image
@@ -142,7 +142,7 @@ class UncommittedState:
         transactional = True in [group.transactional for group in groups]
         self._pending_batches.append(PendingBatch(batch, groups[-1].image, deltas, transactional))
         self._sealed.append(batch)
-        if open_batch.count >= LARGE_BATCH_RECORDS and self._recent is not None:
+        if open_batch.count >= MIN_RECENT_RECORDS and self._recent is not None:
             self._recent.add(batch, [part for group in groups for part in group.parts])
         elif self._recent is not None:
             self._recent.evict(wall_ms)

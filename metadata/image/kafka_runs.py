@@ -1,7 +1,7 @@
 """Encodes metadata log batches in Kafka's record format, for the Kafka nodes that fetch them (pure).
 
 Partition records are converted directly from *runs*, which are sequences of records held as plain tuples.
-`RecentBatches` caches the records of the leader's latest large batches, so that they need not be decoded first.
+`RecentBatches` caches the records of the leader's latest batches, so that they need not be decoded first.
 
 This fast path produces the same bytes as `kafka_value`, which encodes all other records. Skipping the record objects
 makes fencing a broker about 1.5 times as fast. `kafka_flats` is the inverse.
@@ -63,8 +63,12 @@ from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import FRAME_VERSION, encode_entries, encode_entry, encode_record
 from quorate.metadata.steps import Steps
 
-LARGE_BATCH_RECORDS: Final = 64
+MIN_RECENT_RECORDS: Final = 4
 """The minimum number of records in a batch that the leader adds to `RecentBatches`."""
+_CHANGES_PER_RECORD: Final = 24
+"""So many kept partition changes are converted in the time of one record that has to be decoded first."""
+_BYTES_PER_CHANGE: Final = 64
+"""Converting a usual change costs about as much as converting this many bytes of long lists."""
 _RECENT_BYTES: Final = 3 * 1024 * 1024
 """`RecentBatches` keeps the records of batches that together have at most this size."""
 _RECENT_MS: Final = 10_000
@@ -86,7 +90,7 @@ class _CachedBatch(NamedTuple):
 
 
 class RecentBatches:
-    """A cache of the record objects of the leader's most recent large batches.
+    """A cache of the record objects of the leader's most recent batches.
 
     Cached batches are converted to Kafka's record format without being decoded first, which makes topic creation
     about 1.25 times as fast.
@@ -116,6 +120,19 @@ class RecentBatches:
             ):
                 return
             self._bytes -= self._batches.pop(oldest).batch_bytes
+
+    def cost(self, batch: RecordBatch) -> int | None:
+        """Returns the work of converting a batch, in records that have to be decoded first.
+
+        It returns None unless the batch is kept, and has only partition changes.
+        """
+        cached = self._batches.get((batch.base_offset, batch.epoch))
+        if cached is None:
+            return None
+        changes = sum([len(record.changes) for record in cached.records if type(record) is Run])
+        if changes < batch.record_count:
+            return None
+        return 1 + max(changes, cached.batch_bytes // _BYTES_PER_CHANGE) // _CHANGES_PER_RECORD
 
     def take(self, batch: RecordBatch) -> Sequence[AnyRecord | Run] | None:
         """Returns the records of a batch and forgets them, or returns None if they are not kept."""
