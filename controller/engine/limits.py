@@ -6,6 +6,7 @@ import attrs
 
 from quorate.controller.handlers.context import PARTITIONS_PER_SLICE
 from quorate.controller.handlers.cost import LONG_REQUEST_COST
+from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
 from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
 
@@ -23,6 +24,13 @@ class EngineLimits:
     """
     long_cost: int = LONG_REQUEST_COST
     """A request that costs more runs in a worker thread."""
+    isr_cost: int = LONG_REQUEST_COST // 2
+    """No further AlterPartition request joins a group of this cost, and no large one joins a turn of this cost.
+
+    A fence or a config waits for several such turns until it has reached the brokers.
+    """
+    large_isr_bytes: int = LARGE_REQUEST_BYTES
+    """Short requests overtake an AlterPartition request above this size."""
     record_group: BatchLimit = LOG_BATCH
     """The records of an operation that is not atomic are replayed in groups of this size."""
     batch_records: int = MAX_BATCH_RECORDS

@@ -32,13 +32,14 @@ from quorate.sim.images import ImageInvariants
 from quorate.sim.network import CLUSTER_ID
 from quorate.sim.node import SimNode
 from quorate.sim.options import WorldOptions
-from quorate.sim.payloads import EnvelopePayloads, ReadTopic, read_topic
+from quorate.sim.payloads import EnvelopePayloads, ReadTopic, as_received, read_topic
 from quorate.sim.wires import Connected, Respond
 
 TIMEOUT_MS: Final = 30_000
 HEARTBEAT_TIMEOUT_MS: Final = 1_000
 CLIENT_HOST: Final = "192.0.2.1"
 WALL_CLOCKS_APART_MS: Final = 60_000
+_NEWEST_VERSION: Final = 99
 
 
 def controller_config(node_id: NodeId, options: WorldOptions) -> ControllerConfig:
@@ -170,14 +171,18 @@ class SimController(ControllerMachine):
         is_heartbeat = isinstance(request, brokers.BrokerHeartbeatRequest)
         timeout_ms = HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_of(request) or TIMEOUT_MS
         deadline_ms = self._node.clock_ms + timeout_ms
+        size_bytes = 0
+        if isinstance(request, brokers.AlterPartitionRequest):  # its handler reads the bytes
+            request, size_bytes = as_received(request, _NEWEST_VERSION)
         pending = PendingRequest(
             request=request,
             token=_Call(respond),
             deadline_ms=deadline_ms,
-            api_version=99,
+            api_version=_NEWEST_VERSION,
             client_host=CLIENT_HOST,
             direct=is_heartbeat or isinstance(request, brokers.BrokerRegistrationRequest),
             connected=connected,
+            size_bytes=size_bytes,
         )
         self.submit(pending)
 
@@ -205,6 +210,7 @@ def _engine_limits(options: WorldOptions) -> EngineLimits:
         records_per_turn=3,
         partitions_per_slice=options.partitions_per_slice,
         long_cost=options.long_request_cost,
+        large_isr_bytes=100,
         record_group=BatchLimit(2, 2_000),
         batch_records=2,
     )

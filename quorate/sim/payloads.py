@@ -13,6 +13,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import configs, topics
+from quorate.metadata.protocol.table import APIS, decode_request, encode_request
 from quorate.sim.history import TopicState
 from quorate.sim.images import UNIQUE_KEY
 
@@ -69,3 +70,9 @@ def code_of(response: Any) -> ErrorCode:
             return items[0].error_code
         case _:
             raise InvariantViolated(f"a client got {response}")
+
+
+def as_received(request: Any, max_version: int) -> tuple[Any, int]:
+    """Returns a request as a listener would decode it, with the size of its frame."""
+    frame = encode_request(request, min(max_version, APIS[request.api_key].last), 0, None)[4:]
+    return decode_request(frame).body, len(frame)

@@ -24,6 +24,7 @@ from quorate.metadata.acls.permissions import Permits, permit_everything
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.protocol.brokers import (
+    AlterPartitionRequest,
     BrokerHeartbeatRequest,
     BrokerRegistrationRequest,
     Feature,
@@ -40,6 +41,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.messages import LeaderAndEpoch
 from quorate.raft.core.voters import NO_VOTERS, VoterHistory
 from quorate.server.voter_kinds import NO_FETCHERS, Fetchers
+from quorate.sim.payloads import as_received
 from tests.controller.cluster_state import CLUSTER_ID, config, directory, incarnation
 
 NODE = NodeId(3000)
@@ -175,8 +177,11 @@ class SteppedController:
         client_id: str | None = None,
         connected: Callable[[], bool] = lambda: True,
     ) -> int:
-        """Submits a request; returns its token."""
+        """Submits a request; returns its token. AlterPartition is encoded first, because its handler reads bytes."""
         self._last_token += 1
+        size_bytes = 0
+        if type(request) is AlterPartitionRequest:
+            request, size_bytes = as_received(request, api_version)
         pending = PendingRequest(
             request=request,
             token=self._last_token,
@@ -189,6 +194,7 @@ class SteppedController:
             client_host="10.0.0.7",
             direct=isinstance(request, BrokerHeartbeatRequest),
             connected=connected,
+            size_bytes=size_bytes,
         )
         self.step(Submitted(pending))
         return self._last_token
