@@ -93,7 +93,7 @@ def settings_findings(
 
 
 def audit_gaps(controllers: Sequence[ComparedSettings]) -> Iterator[Incompatibility]:
-    """Reports each Quorate controller without an audit log, if another has one. Release 0.8.0 does not tell."""
+    """Reports each Quorate controller without an audit log, if another has one."""
     files = {
         settings.node_id: settings.values.get(keys.AUDIT_LOG)
         for settings in controllers

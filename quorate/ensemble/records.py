@@ -44,8 +44,8 @@ FORMAT: Final = 1
 """The first byte of a record and of a Forward."""
 OLDEST_FORMAT: Final = FORMAT
 NEWEST_FORMAT: Final = 2
-"""This release reads all formats from the oldest to the newest. Release 0.8.0 rejects large writes until its peers
-report format 2."""
+"""This release reads all formats from the oldest to the newest. Earlier releases have used the number 2, so it
+must not get another meaning."""
 _STEP_BYTES: Final = 32 * STEP_ITEMS
 _HEAD: Final = Struct("!Bqqii qqqi")
 """The layout of a record's fields before its changes."""

@@ -23,7 +23,7 @@ SNAPSHOT_FORMATS: Final = FeatureRange(
     name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=PACKED_FORMAT
 )
 """Controllers and brokers add this to the features of their registration. It tells a Quorate controller from a Kafka
-controller, and release 0.8.0 writes format 1 while a node lacks it."""
+controller."""
 
 
 class ImageMachine(StateMachine, ABC):

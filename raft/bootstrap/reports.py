@@ -89,7 +89,7 @@ class Report:
     reason: str = ""
     """The reason for a veto, as a phrase that follows the controller's name."""
     metadata_version: int = 0
-    """The level that a waiting controller would give a new cluster. Releases before 0.9.0 do not report it."""
+    """The level that a waiting controller would give a new cluster."""
 
 
 def running_report(meta: MetaProperties, history: VoterHistory, listener: str) -> Report:
