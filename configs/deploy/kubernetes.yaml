@@ -162,7 +162,7 @@ spec:
           resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}
-          image: quorate:0.9.0
+          image: quorate:0.10.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -185,7 +185,7 @@ spec:
           resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}
-          image: quorate:0.9.0
+          image: quorate:0.10.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -218,7 +218,7 @@ spec:
           resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}
-          image: quorate:0.9.0
+          image: quorate:0.10.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

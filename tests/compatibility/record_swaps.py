@@ -33,8 +33,7 @@ STATIC_VOTERS: Final = (1, 2, 3)
 STATIC_CLUSTER_ID: Final = "c3RhdGljLXF1b3J1bS0wMQ"
 GUARDRAILS: Final = (
     "protect.topic.orders protect.prefix.billing- max.partitions=100 max.topic.partitions=10 min.replication.factor=2 "
-    "min.insync.replicas=1 replace.unreachable.leader.topic.orders replace.unreachable.leader.prefix.billing- "
-    "shutdown.delay.ms=1000"
+    "min.insync.replicas=1 shutdown.delay.ms=1000"
 )
 """All but the marks, which `brokers drain` and `brokers demote` set."""
 JAAS_CONFIG: Final = (

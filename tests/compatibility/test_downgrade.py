@@ -1,6 +1,5 @@
-"""`storage downgrade` agrees with what the named release does with a directory and its settings."""
+"""`storage downgrade` agrees with what the previous release does with a directory and its settings."""
 
-import functools
 import json
 import subprocess
 import uuid
@@ -13,7 +12,7 @@ from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.metadata.records import FeatureLevelRecord, FormerIsrRecord, KRaftVersionRecord
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import open_directory
-from tests.compatibility.releases import check_out, command_of
+from tests.compatibility.releases import PREVIOUS, check_out, command_of
 from tests.disks.directories import Disk, recovery_state, topic
 from tests.e2e.conftest import needs
 from tests.rigs.ports import free_port
@@ -51,7 +50,6 @@ def recovered_live(disk):
     disk.write([recovery_state(1), FormerIsrRecord(topic_id=topic("a").topic_id, partitions=())])
 
 
-TARGETS = [pytest.param("0.7.0", marks=pytest.mark.full), "0.8.0"]
 STATES = [
     current_formats,
     *(
@@ -62,9 +60,9 @@ STATES = [
 
 
 @pytest.fixture(scope="module")
-def source_of(tmp_path_factory):
+def source(tmp_path_factory):
     needs("git")
-    return functools.cache(lambda release: check_out(release, tmp_path_factory.mktemp("release")))
+    return check_out(PREVIOUS, tmp_path_factory.mktemp("release"))
 
 
 def write_config(directory, port, settings):
@@ -94,17 +92,16 @@ def becomes_active(source, directory, port, log):
             node.kill()
 
 
-@pytest.mark.parametrize("release", TARGETS)
 @pytest.mark.parametrize("prepare", STATES)
-def test_the_release_runs_on_a_directory_that_downgrade_approves(prepare, release, source_of, tmp_path):
+def test_the_release_runs_on_a_directory_that_downgrade_approves(prepare, source, tmp_path):
     port, log = free_port(), tmp_path / "controller.log"
     disk = Disk(tmp_path / "node", port=port)
     prepare(disk)
 
-    code = main(["storage", "downgrade", str(disk.path), "--release", release])
+    code = main(["storage", "downgrade", str(disk.path), "--release", PREVIOUS])
 
     assert code == 0
-    assert becomes_active(source_of(release), disk.path, port, log), log.read_text()
+    assert becomes_active(source, disk.path, port, log), log.read_text()
 
 
 SETTINGS = {
@@ -112,19 +109,20 @@ SETTINGS = {
     "quorate.metrics.jmx.exporter.config": "",
     "quorate.bootstrap.release.version": "4.0",
     "quorate.early.fencing.assume.no.proxy": "true",
+    "quorate.former.principal.spelling.enable": "false",
 }
 
 
-@pytest.mark.parametrize("release", TARGETS)
-def test_downgrade_names_the_settings_that_the_release_rejects(release, source_of, tmp_path, capsys):
+def test_downgrade_names_the_settings_that_the_release_rejects(source, tmp_path, capsys):
     config = write_config(Disk(tmp_path / "node").path, 9093, SETTINGS)
 
-    assert main(["storage", "downgrade", str(config), "--release", release, "--output=json"]) == 0
+    assert main(["storage", "downgrade", str(config), "--release", PREVIOUS, "--output=json"]) == 0
 
     printed = capsys.readouterr()
-    command = command_of(source_of(release), "storage", "info", str(config))
+    command = command_of(source, "storage", "info", str(config))
     old = subprocess.run(command, capture_output=True, text=True, check=False)
-    rejected = sorted(key for key in SETTINGS if f"{key} = " in old.stderr)
+    errors = old.stderr.partition("error: ")[2]  # the warnings before it name ignored keys
+    rejected = sorted(key for key in SETTINGS if f"{key} = " in errors)
     assert bool(old.returncode) == bool(rejected), old.stderr
     assert json.loads(printed.out)["unsupported_settings"] == rejected
-    assert sorted(key for key in SETTINGS if key in printed.err) == rejected
+    assert sorted(key for key in SETTINGS if f"{key}: {PREVIOUS} does not support" in printed.err) == rejected

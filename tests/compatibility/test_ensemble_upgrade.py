@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 from kazoo.client import KazooClient, KazooState
-from kazoo.exceptions import ConnectionLoss, MarshallingError, NodeExistsError
+from kazoo.exceptions import ConnectionLoss, NodeExistsError
 
 from tests.compatibility.releases import RELEASES, check_out, command_of, member_command
 from tests.e2e.conftest import needs
@@ -83,13 +83,6 @@ def session(members: Members, states: list[str]) -> Iterator[KazooClient]:
         zk.close()
 
 
-def accepts_large_write(zk: KazooClient) -> bool:
-    """Release 0.8.0 rejects it until the other members have reported their formats."""
-    with contextlib.suppress(MarshallingError):
-        return bool(zk.retry(zk.set, "/large", bytes(8 * MIB)))
-    return False
-
-
 def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> None:
     states: list[str] = []
     with (
@@ -116,7 +109,7 @@ def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> N
                 for member in sorted(members.all, key=lambda one: one is leader):
                     members.restart(member, is_upgraded=is_upgraded)
                     writer.wait_for_more()
-                    wait_until(lambda: accepts_large_write(zk), "a large write is rejected")
+                    assert zk.retry(zk.set, "/large", bytes(8 * MIB)).dataLength == 8 * MIB
                     assert not rival.retry(wanted.acquire, blocking=False)
                     assert holder.retry(holder.exists, f"/lock/{token}").ephemeralOwner == holder.client_id[0]
 

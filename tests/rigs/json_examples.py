@@ -21,8 +21,7 @@ def members(value: Any, path: str = "") -> set[str]:
 
 def reference_text(root: pathlib.Path) -> str:
     """The pages with the JSON of a release's commands. Each example's heading is reduced to its title."""
-    # Up to release 0.8.0, the examples had a page of their own.
-    pages = [*root.glob("docs/json.md"), *sorted(root.glob("docs/commands/*.md"))]
+    pages = sorted(root.glob("docs/commands/*.md"))
     return re.sub(r"(?m)^#+ JSON of ", "### ", "".join(page.read_text() for page in pages))
 
 

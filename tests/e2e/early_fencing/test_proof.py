@@ -11,7 +11,7 @@ import trio
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.local.proxy import Network, Party, Rule
 from quorate.metadata.records import RegisterBrokerRecord
-from tests.compatibility.releases import check_out, command_of
+from tests.compatibility.releases import PREVIOUS, check_out, command_of
 from tests.e2e.conftest import needs
 from tests.e2e.early_fencing.cluster import ProbedCluster
 from tests.e2e.kafka.cluster import NEWEST, OLDEST
@@ -68,7 +68,7 @@ async def restart_controllers(cluster: ProbedCluster, launcher) -> None:
     ("version", "level", "controllers", "rollback"),
     [
         (NEWEST, 33, 1, None),
-        pytest.param(NEWEST, 33, 3, "0.8.0", marks=pytest.mark.full),
+        pytest.param(NEWEST, 33, 3, PREVIOUS, marks=pytest.mark.full),
         pytest.param(OLDEST, 21, 3, None, marks=pytest.mark.full),
     ],
 )
