@@ -12,7 +12,7 @@ from quorate.admin.text.wording import plural
 from quorate.console.query import Document, Query
 from quorate.console.restore_command import restore_command
 from quorate.history.changes import Change, changes_between, describe
-from quorate.history.replay import Step
+from quorate.history.replay import Step, moment_of_step
 from quorate.history.selection import Selection
 from quorate.history.state import State
 from quorate.history.subjects import FIELDS
@@ -64,6 +64,7 @@ def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change], 
     return {
         "first": first,
         "last": step.last,
+        "span": {"from": moment_of_step(steps, first - 1), "at": moment_of_step(steps, step.last)},
         "time": step.time_ms,
         "changes": [_described(change, first - 1, before, step.state, 6 // len(shown)) for change in shown],
         "more": len(changes) - len(shown),
@@ -113,7 +114,7 @@ def history(query: Query) -> Document:
     last = min(query.index, query.window.index_at(query.text("until")))
     matching_steps = newest_steps(query.window.steps, last, Filter.of(query))
     steps = list(itertools.islice(matching_steps, _STEPS_PER_PAGE))
-    return {"steps": steps, "older": next((step["last"] for step in matching_steps), None)}
+    return {"steps": steps, "older": next((step["span"]["at"] for step in matching_steps), None)}
 
 
 def compare(query: Query) -> Document:
@@ -133,7 +134,7 @@ def compare(query: Query) -> Document:
         "changes": [
             _described(
                 change,
-                before.last,
+                before.batch_last,
                 before.state,
                 after.state,
                 1_000 if change_filter.topic and change_filter.exact else 6,
@@ -159,7 +160,8 @@ def timeline(query: Query) -> Document:
         )
         final = window.steps[last]
         absent = topic and not any(worst) and not final.state.image.topics.by_name(topic)
-        moment = f"t{end}" if offset == final.last else str(offset)  # a click must not miss a short outage
+        # A click must not miss a short outage.
+        moment = f"t{end}" if offset == final.last else moment_of_step(window.steps, offset)
         tone = "" if absent else worst.tone
         buckets.append({"end": end, "batches": last - first, "tone": tone, "moment": moment})
         first = last
@@ -203,6 +205,7 @@ def _election(before: Step, epoch: Sequence[Step]) -> Document:
     return {
         **attrs.asdict(new),
         "offset": step.first,
+        "moment": moment_of_step([before, step], step.last),
         "time": step.time_ms,
         "silence_ms": step.silence_ms,
         "votes": votes,

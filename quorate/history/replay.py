@@ -43,10 +43,12 @@ _STEP_BYTES: Final = 300
 
 @attrs.frozen(kw_only=True)
 class Step:
-    """The records of one batch, and the state after them."""
+    """The records of one batch, or of a part of it, and the state after them."""
 
     first: int
     last: int
+    batch_last: int
+    """The last offset of the batch, with which the step takes effect."""
     time_ms: int
     """The append time by the leader's clock, which may be earlier than that of the previous step."""
     state: State
@@ -86,12 +88,16 @@ class Window:
         return self._by_time[position - 1][1] if position else -1
 
     def index_at(self, moment: str) -> int:
-        """Returns the index of the step in effect at an offset ("120"), a time ("t" and ms), or the log's end ("")."""
+        """Returns the index of the step in effect at an offset ("120"), a time ("t" and ms), or the log's end ("").
+
+        An offset inside a batch means the state before that batch. The page's links can name one step of a batch, by
+        "s" and one of its offsets.
+        """
         if not moment:
             return len(self.steps) - 1
-        is_time = moment.startswith("t")
+        is_time, is_step = moment.startswith("t"), moment.startswith("s")
         try:
-            number = int(moment.removeprefix("t"))
+            number = int(moment[1:] if is_time or is_step else moment)
         except ValueError:
             raise WrongUsage(f"{moment!r} is neither an offset nor a time.") from None
         if not is_time and number > self.end_offset:
@@ -99,16 +105,30 @@ class Window:
         if is_time:
             index = self._index_at_time(number)
         else:
-            index = bisect.bisect_right(self.steps, number, key=lambda step: step.first) - 1
+            index = _index_of_step(self.steps, number) if is_step else _index_at_offset(self.steps, number)
         if index < 0 and self.is_partial:
             raise Refused("The history of that moment is still loading.", remedy="leave this page open")
         if index < 0:
             raise Refused(
                 "The history does not reach back that far.",
-                why=f"it begins at offset {max(0, self.steps[0].last)}, {time_text(self.start_ms)}",
+                why=f"it begins at offset {max(0, self.steps[0].batch_last)}, {time_text(self.start_ms)}",
                 remedy="choose a later moment, or see the note at the end of the page",
             )
         return index
+
+
+def _index_at_offset(steps: Sequence[Step], offset: int) -> int:
+    return bisect.bisect_right(steps, offset, key=lambda step: step.batch_last) - 1
+
+
+def _index_of_step(steps: Sequence[Step], offset: int) -> int:
+    return bisect.bisect_right(steps, offset, key=lambda step: step.first) - 1
+
+
+def moment_of_step(steps: Sequence[Step], offset: int) -> str:
+    """Returns a moment for `Window.index_at` that selects the last step which begins at or before an offset."""
+    is_plain = _index_at_offset(steps, offset) == _index_of_step(steps, offset)
+    return str(offset) if is_plain else f"s{offset}"
 
 
 class History:
@@ -134,7 +154,7 @@ class History:
 
     def _restart(self, state: State, offset: int, time_ms: int) -> None:
         self._state = state
-        self._steps = [Step(first=offset, last=offset, time_ms=time_ms, state=state)]
+        self._steps = [Step(first=offset, last=offset, batch_last=offset, time_ms=time_ms, state=state)]
         self._transactions = TransactionReader()
         self._pending_records: list[tuple[int, r.AnyRecord | Run]] = []
         self._size = 0
@@ -152,13 +172,18 @@ class History:
 
     def _window(self, steps: Sequence[Step]) -> Window:
         last = steps[-1]
-        if last.last > self.end_offset:  # another thread is still adding its batch
-            return Window(steps, last.last, last.time_ms, self.is_partial)
+        if last.batch_last > self.end_offset:  # another thread is still adding its batch
+            return Window(steps, last.batch_last, last.time_ms, self.is_partial)
         return Window(steps, self.end_offset, self._end_ms, self.is_partial)
 
     @property
     def last_change(self) -> int:
         return self._steps[-1].last
+
+    @property
+    def is_in_transaction(self) -> bool:
+        """Whether records wait for the end of their transaction."""
+        return bool(self._pending_records)
 
     def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
         """Discards the history, and restarts it from a snapshot. Raises `CannotReplay` if that is damaged."""
@@ -230,6 +255,7 @@ class History:
         step = Step(
             first=max(records[0][0], self.last_change + 1),  # a transaction may span an election
             last=max(_last_offset(records), self.last_change + 1),
+            batch_last=batch.end_offset - 1,
             time_ms=time_ms,
             state=state,
             changes=changes,

@@ -8,14 +8,13 @@ import attrs
 
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.disks.metadata_logs.backup_file import is_backup
-from quorate.disks.metadata_logs.log_format import Piece, UnreadableTail
-from quorate.disks.metadata_logs.offline_log import LogFiles, described, is_snapshot
-from quorate.metadata.command_errors import Refused
-from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
+from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.reporting import Warn, ignore
 from quorate.procedures.backups.backup import read_backup
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.layout import segment_base, snapshot_id_of, snapshot_name
+from quorate.raft.log.layout import snapshot_name
 
 
 @attrs.frozen(kw_only=True)
@@ -50,13 +49,13 @@ class StoredLog:
             meta = files.format.read_identity(files.directory)
         except StorageRefused:
             meta = None
-        start = _oldest_state(files)
+        start = files.oldest_state
         paths = [*files.segments, *([files.directory / snapshot_name(start)] if start.offset else [])]
         return cls(
             cluster_id=None if meta is None else meta.cluster_id,
             node_id=None if meta is None else meta.node_id,
             is_kafka=files.is_kafka,
-            size=sum(file.stat().st_size for file in paths),
+            size=sum(map(_size, paths)),
             content=files,
         )
 
@@ -64,58 +63,30 @@ class StoredLog:
     def has_later_snapshot(self) -> bool:
         """Whether the newest snapshot is later than the oldest state."""
         files = self._content
-        return isinstance(files, LogFiles) and _newest_state(files).offset > _oldest_state(files).offset
+        return isinstance(files, LogFiles) and files.newest_state.offset > files.oldest_state.offset
 
-    def history(self, *, from_newest: bool = False) -> Iterator[LoadedSnapshot | RecordBatch]:
+    def history(
+        self, *, from_newest: bool = False, before: int | None = None, warn: Warn = ignore
+    ) -> Iterator[LoadedSnapshot | RecordBatch]:
         """The oldest state or the newest snapshot, and every batch after it. A torn tail ends the history.
+
+        With `before`, it begins at the newest state that has no record after that offset.
 
         Raises:
             StorageRefused, Refused: the log is damaged at this point.
         """
-        files = self._content
-        if isinstance(files, LoadedSnapshot):
-            yield files
-            return
-        start = _newest_state(files) if from_newest else _oldest_state(files)
-        if start.offset:
-            yield LoadedSnapshot(start, tuple(files.snapshot_batches(start)))
-            if is_snapshot(files.path):
-                return
-        end = start.offset
-        for piece in _pieces_after(files, end):
-            if isinstance(piece, UnreadableTail):
-                if self.cluster_id is not None:
-                    described(files.directory)  # raises unless this is a torn tail
-            elif piece.batch.base_offset > end:
-                why = f"offsets {end} to {piece.batch.base_offset - 1} are missing"
-                raise Refused("The log has a gap.", where=str(piece.path), why=why)
-            else:
-                end = piece.batch.end_offset
-                yield piece.batch
-        if files.snapshots and (newest := files.snapshots[-1]).offset > end:
-            yield LoadedSnapshot(newest, tuple(files.snapshot_batches(newest)))
+
+        def start(files: LogFiles) -> OffsetAndEpoch:
+            if before is not None:
+                return files.state_before(before)
+            return files.newest_state if from_newest else files.oldest_state
+
+        content = self._content
+        return content.history(start, warn) if isinstance(content, LogFiles) else iter([content])
 
 
-def _pieces_after(files: LogFiles, start: Offset) -> Iterator[Piece | UnreadableTail]:
-    """Yields what `files.pieces` does, but passes over damage that lies before `start`."""
-    for piece in files.pieces(start):
-        if isinstance(piece, UnreadableTail):
-            for intact in files.format.surviving_pieces(piece.path):
-                if isinstance(intact, UnreadableTail) or intact.position < piece.position:
-                    continue
-                if intact.batch.base_offset <= start <= intact.batch.end_offset:
-                    yield from files.pieces(start, intact.position)
-                    return
-        yield piece
-
-
-def _newest_state(files: LogFiles) -> OffsetAndEpoch:
-    return files.snapshots[-1] if files.snapshots else _oldest_state(files)
-
-
-def _oldest_state(files: LogFiles) -> OffsetAndEpoch:
-    """The oldest snapshot that the log continues; `LOG_START` if the log is complete."""
-    if not files.segments:
-        return files.snapshots[-1] if files.snapshots else snapshot_id_of(files.path.name) or LOG_START
-    first = segment_base(files.segments[0].name) or 0
-    return next((id for id in (LOG_START, *files.snapshots) if id.offset >= first), LOG_START)
+def _size(path: pathlib.Path) -> int:
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:  # a running node has deleted it
+        return 0

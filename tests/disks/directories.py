@@ -3,7 +3,13 @@
 import random
 import shutil
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
+import trio
+
+from quorate.history.moments import Moment
+from quorate.history.reader import LogReader
+from quorate.history.stored_log import StoredLog
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.records import (
     FeatureLevelRecord,
@@ -13,6 +19,7 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.raft.log.segments import LogConfig
@@ -39,6 +46,13 @@ def recovery_state(version):
         first_epoch=10_000,
         is_raised=True,
     )
+
+
+def image_at(path, offset):
+    """The image that `quorate image --offset` shows. It runs in a thread, so that async tests can call it too."""
+    reader = LogReader(StoredLog.at(path), CollectedWarnings())
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(trio.run, reader.at, Moment(offset)).result().image
 
 
 BATCHES = (

@@ -6,13 +6,13 @@ import pytest
 import trio
 
 from quorate.cli.demos.failover_parts import Writer, create_topics, values_in_log
-from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.local.cluster import Cluster, NodeProcess
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
 from quorate.network.addresses import parse_servers
 from quorate.network.cluster_client import open_client
+from tests.disks.directories import image_at
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster, full
 from tests.e2e.progress import caught_up, progress
@@ -162,5 +162,5 @@ async def _check_nothing_is_lost(cluster: Cluster[NodeProcess], writer: Writer) 
     assert not missing
     offset = Offset(await caught_up(cluster) - 1)
     await cluster.stop()
-    digests = {node.name: digest(LogFiles.at(node.data).image(offset)) for node in cluster.files.nodes}
+    digests = {node.name: digest(image_at(node.data, offset)) for node in cluster.files.nodes}
     assert len(set(digests.values())) == 1, digests

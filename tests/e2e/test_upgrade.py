@@ -22,6 +22,7 @@ from quorate.network.addresses import parse_servers
 from quorate.network.cluster_client import NoResponse, open_client
 from quorate.network.ports import HeldPorts
 from tests.compatibility.releases import RELEASES, check_out
+from tests.disks.directories import image_at
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.rigs.commands import quorate_async
 from tests.rigs.waiting import until
@@ -160,7 +161,7 @@ async def test_upgrade_and_rollback_under_writes_lose_nothing(tmp_path):
                 writer.stopping = True
             await wait_for_nodes(lambda: len({end_of(node) for node in cluster.nodes.values()}) == 1)
             offset = end_of(cluster.controllers[0])
-            images = [LogFiles.at(node.files.data).image(offset) for node in cluster.nodes.values()]
+            images = [image_at(node.files.data, offset) for node in cluster.nodes.values()]
         finally:
             with trio.CancelScope(shield=True):
                 await cluster.stop()

@@ -39,9 +39,11 @@ from quorate.disks.metadata_logs.topic_names import Names, TopicNames, names_in_
 from quorate.disks.metadata_logs.verify import Verified, verify_directory
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.ids import Offset
 from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.reporting import Warn
 
 app = command_group("Dump, follow, verify, compare and export metadata logs.")
 
@@ -127,33 +129,35 @@ def dump(
     """Prints the records of a metadata directory or a file.
 
     For a directory, prints all log segments. To dump a snapshot or a backup, name its file. With --output json, prints
-    one record per line. The records of a ZooKeeper member are shown as operations on paths.
+    one record per line. The records of a ZooKeeper member are shown as operations on paths. Exit code 1 if the selected
+    part of the log is damaged; --to and --from select the parts before and after the damage.
     """
     record_filter = _RecordFilter(first=first or 0, last=last, types=_types(type), no_ops=not changes)
     topics = TopicNames(_topic_names(path))
     shown_file = None
-    for piece in _pieces(path):
+    for piece in _pieces(path, Offset(record_filter.first), printer.warn):
         if isinstance(piece, UnreadableTail):
             announce(f"The intact batches end at {piece}")
             continue
         records = [] if batches_only else list(record_filter.select(piece.batch))
-        if not records and not (batches_only and next(record_filter.select(piece.batch), None) is not None):
-            continue
-        if piece.path != shown_file:
-            shown_file = piece.path
-            _print_heading(printer, str(piece.path))
-        _dump_batch(printer, topics, piece, records, show_data)
+        if records or (batches_only and next(record_filter.select(piece.batch), None) is not None):
+            if piece.path != shown_file:
+                shown_file = piece.path
+                _print_heading(printer, str(piece.path))
+            _dump_batch(printer, topics, piece, records, show_data)
+        if last is not None and piece.batch.end_offset > last:
+            return
 
 
 def _topic_names(path: pathlib.Path) -> Names:
     yield from names_in_batches(read_backup_file(path).batches) if is_backup(path) else names_in_files(path)
 
 
-def _pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
+def _pieces(path: pathlib.Path, first: Offset, warn: Warn) -> Iterator[Piece | UnreadableTail]:
     if not is_backup(path):
         files = LogFiles.at(path)
         note_running(path)
-        yield from files.pieces()
+        yield from files.checked_pieces(first, warn)
         return
     backup = read_backup_file(path)
     position = path.stat().st_size - backup.size
@@ -224,7 +228,7 @@ async def tail(
         if not follow:
             return
     else:
-        source.rewind()
+        source.rewind(first)
     while (batch := await source.next(wait=follow)) is not None:
         for offset, record in record_filter.select(batch):
             _tail_record(printer, source.topic_names, batch, offset, record, show_data)

@@ -26,7 +26,9 @@ from quorate.cli.demos.failover_parts import (
 from quorate.cli.demos.runs import chapter, run_until_stopped
 from quorate.cli.terminal.help_text import App
 from quorate.cli.terminal.output import say
-from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.history.moments import Moment
+from quorate.history.reader import LogReader
+from quorate.history.stored_log import StoredLog
 from quorate.local.cluster import Cluster, NodeProcess, running
 from quorate.local.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.local.readiness import READY_WITHIN_S
@@ -34,6 +36,7 @@ from quorate.local.scratch import scratch_directory
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
+from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.ports import HeldPorts
 
 app = App(rich_markup_mode=None, add_completion=False)
@@ -92,7 +95,7 @@ class _Demo:
                 await self._restart(cluster, leader, writer)
                 await writer.stop()
             offset = await self._check_writes(cluster, writer)
-        self._check_disks(offset)
+        await self._check_disks(offset)
         self._summarize(writer, leader, gap_s)
 
     async def _start(self, cluster: Cluster[NodeProcess]) -> NodeProcess:
@@ -194,11 +197,12 @@ class _Demo:
         all_ids = [node.files.id for node in cluster.nodes.values()]
         return Offset(await replicated_to(self._files, all_ids, within_s=READY_WITHIN_S) - 1)
 
-    def _check_disks(self, offset: Offset) -> None:
+    async def _check_disks(self, offset: Offset) -> None:
         say("All nodes are stopped. The metadata images on their disks:")
         digests = {}
         for node in self._files.nodes:
-            digests[node.name] = digest(LogFiles.at(node.data).image(offset)).hex()
+            state = await LogReader(StoredLog.at(node.data), CollectedWarnings()).at(Moment(offset))
+            digests[node.name] = digest(state.image).hex()
             say(f"  {node.name:<13} at offset {offset}: digest {digests[node.name][:16]}…")
         if len(set(digests.values())) != 1:
             raise Refused("The nodes' disks hold different metadata.", why=str(digests))

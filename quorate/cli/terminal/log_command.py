@@ -1,8 +1,8 @@
-"""Provides `@log_command`, which gives a command the metadata log of a data directory or of a running cluster.
+"""Provides `@log_command`, which gives a command the batches of a data directory or of a running cluster.
 
-    @app.command("ls")
+    @app.command("tail")
     @log_command
-    async def ls(printer: Printer, source: LogSource, path: ... = "/") -> None:
+    async def tail(printer: Printer, source: LogSource, lines: ... = 10) -> None:
 
 The command gets --directory besides the options of a cluster. --directory takes precedence, because QUORATE_BOOTSTRAP
 may be set in every shell.
@@ -34,7 +34,7 @@ def log_command[**P](
 
         async def main() -> None:
             if directory is not None:
-                await function(printer, directory_source(directory), **arguments)  # type: ignore[call-arg]
+                await function(printer, _directory_source(printer, directory), **arguments)  # type: ignore[call-arg]
                 return
             async with command_session(printer, common) as session:
                 await function(printer, ClusterSource(session), **arguments)  # type: ignore[call-arg]  # as in cluster_command
@@ -44,10 +44,10 @@ def log_command[**P](
     return make_command(function, (("directory", DirectoryOption, None), *CLUSTER_OPTIONS), run, supplied=2)
 
 
-def directory_source(path: pathlib.Path) -> LogSource:
+def _directory_source(printer: Printer, path: pathlib.Path) -> LogSource:
     """Opens the log of a directory or a file, and prints a note if its node is running."""
     if is_backup(path):
         return BackupSource(path)
-    source = DirectorySource(path)
+    source = DirectorySource(path, printer.warn)
     note_running(path)
     return source

@@ -42,8 +42,7 @@ function changeItem({ kind, name, topic, verb, tone, health, lines, more, restor
         : link({ view: "compare", topic, ...span }, `${plural(more, "more partition")}…`))));
 }
 
-export function stepItem({ first, last, time, changes, more }) {
-  const span = { from: first - 1, at: last };
+export function stepItem({ first, last, span, time, changes, more }) {
   const topics = [...new Set(changes.map((change) => change.topic).filter(Boolean))];
   const topic = route().view === "topic" ? route().topic : topics.length === 1 && topics[0];
   const { view, broker } = route();
@@ -56,7 +55,7 @@ export function stepItem({ first, last, time, changes, more }) {
       changeItems(changes, span),
       more > 0 && hint(link({ view: "compare", ...span }, `${plural(more, "more change")} in this batch…`))),
     el("div", { class: "hint" },
-      "State ", link({ ...place, at: first - 1 }, "before"), " · ", link({ ...place, at: last }, "after")));
+      "State ", link({ ...place, at: span.from }, "before"), " · ", link({ ...place, at: span.at }, "after")));
 }
 
 export function stepList(steps, { loading_history }) {

@@ -54,9 +54,9 @@ function loggedNodes({ leader, epoch, voters }, { at }) {
     hint("Lag and disk speed are not in the log. Only a running cluster reports them."));
 }
 
-function electionRow({ time, offset, epoch, leader, votes, silence_ms, reason }) {
+function electionRow({ time, moment, epoch, leader, votes, silence_ms, reason }) {
   return {
-    time: link({ view: "history", at: offset }, el("time", {}, dateTime(time))),
+    time: link({ view: "history", at: moment }, el("time", {}, dateTime(time))),
     epoch,
     leader,
     votes: votes.join(", "),

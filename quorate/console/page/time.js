@@ -1,4 +1,5 @@
-// Times in the reader's zone, and moments: an offset ("120") or a time ("t" and milliseconds).
+// Times in the reader's zone, and moments: an offset ("120"), a step inside a batch ("s120")
+// or a time ("t" and milliseconds).
 
 export const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
@@ -15,7 +16,7 @@ export function duration(ms) {
 }
 
 export function momentText(moment) {
-  return moment.startsWith("t") ? dateTime(Number(moment.slice(1))) : moment;
+  return moment.startsWith("t") ? dateTime(Number(moment.slice(1))) : moment.replace(/^s/, "");
 }
 
 /** The moment that a person typed, or null. A time without a day is on the last day of the log. */

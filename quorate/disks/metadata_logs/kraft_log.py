@@ -58,7 +58,9 @@ _META_CHARACTERS: Final = 64 * 1024
 class KraftDamaged(StorageRefused):
     """A file of Kafka's metadata log is damaged."""
 
-    def __init__(self, where: Path, why: str) -> None:
+    def __init__(self, where: Path, why: str, tail: UnreadableTail | None = None) -> None:
+        self.tail = tail
+        """The unreadable bytes in a segment, if intact batches follow them."""
         super().__init__(
             "This metadata log of Apache Kafka is damaged",
             where=where,
@@ -113,7 +115,9 @@ def segment_pieces(path: Path, position: int = 0) -> Iterator[Piece | Unreadable
         for piece in _pieces(path, file, position, size):
             if isinstance(piece, UnreadableTail):
                 if _next_batch(file, piece.position, size) is not None:
-                    raise KraftDamaged(path, f"byte {piece.position}: {piece.why}; intact batches follow")
+                    raise KraftDamaged(
+                        path, f"byte {piece.position}: {piece.why}; intact batches follow", piece
+                    )
                 if running_on(path.parent) and path in _segments(path.parent)[-1:]:
                     return  # the node is writing this batch
             yield piece
@@ -154,6 +158,10 @@ def _pieces_around_damage(path: Path) -> Iterator[Piece | UnreadableTail]:
 def flushed_to(directory: Path) -> Offset:
     """Returns the base offset of the last segment. Kafka records no flush offset, but it had all earlier records."""
     return Offset(max((segment_base(path.name) or 0 for path in _segments(directory)), default=0))
+
+
+def flush_mark(directory: Path) -> Offset:
+    return flushed_to(directory)
 
 
 def position_before(path: Path, offset: int) -> int:

@@ -12,9 +12,10 @@ import attrs
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core.election_state import ElectionState
-from quorate.raft.core.voters import VoterSet
+from quorate.raft.core.voters import VoterHistory, VoterSet
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.identity import MetaProperties
+from quorate.raft.log.recovery import RecoveryReport
 
 
 @attrs.frozen
@@ -51,6 +52,14 @@ class LogFormat(Protocol):
 
     def flushed_to(self, directory: pathlib.Path) -> Offset:
         """An offset that the log has certainly reached, according to the files that can be read."""
+        ...
+
+    def flush_mark(self, directory: pathlib.Path) -> Offset:
+        """A lower bound of `flushed_to`, for which no segment is read."""
+        ...
+
+    def check_log(self, directory: pathlib.Path) -> tuple[RecoveryReport, VoterHistory]:
+        """Checks the whole log as a starting node does. Raises `StorageRefused` for damage, but not for a torn tail."""
         ...
 
     def read_election(self, directory: pathlib.Path) -> tuple[ElectionState | None, VoterSet]:

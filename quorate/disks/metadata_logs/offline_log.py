@@ -1,25 +1,27 @@
-"""Opens a Quorate or Kafka metadata directory, or one of its files, read-only. It detects the format, reads the
-batches, and replays the metadata image at any retained offset. The node may be running.
+"""Opens a Quorate or Kafka metadata directory, or one of its files, read-only. It detects the format, and reads the
+snapshots and batches. The node may be running.
 
-The log on a disk may have uncommitted records after the high watermark. This module reports where the intact batches
-end; `log verify` decides whether that is damage. A running node may be writing a batch, or delete a file that is being
-read: see `read_consistently`.
+The log on a disk may have uncommitted records after the high watermark. Damage raises an error, whereas a torn tail
+just ends the log. A running node may be writing a batch, or delete a file that is being read: see `read_consistently`.
 """
 
 import contextlib
+import itertools
 import pathlib
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import Final, Self
 
 import attrs
 
 from quorate.admin.error_translation import belongs_to_ensemble
+from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.disks.metadata_logs import kraft_log, quorate_log
 from quorate.disks.metadata_logs.backup_file import is_backup, read_backup_file
 from quorate.disks.metadata_logs.log_format import LogFormat, Piece, UnreadableTail
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.image.builder import ImageBuilder
@@ -28,6 +30,7 @@ from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.path_checks import exists, is_dir, is_file
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
+from quorate.metadata.reporting import Warn, ignore
 from quorate.raft.core.log_interface import SnapshotNotFound, StorageFailed
 from quorate.raft.log.directory import DirectoryInfo, describe_directory
 from quorate.raft.log.errors import StorageRefused, with_ensemble_remedies
@@ -114,16 +117,24 @@ def refuse_kafka_directory(directory: pathlib.Path) -> None:
 
 def read_consistently[Read](directory: pathlib.Path, read: Callable[[], Read]) -> Read:
     """Calls `read` and returns its result. While the node runs, it retries until the same error occurs twice."""
+    (result,) = iterate_consistently(directory, lambda: [read()])
+    return result
+
+
+def iterate_consistently[Item](directory: pathlib.Path, read: Callable[[], Iterable[Item]]) -> Iterator[Item]:
+    """Yields the items of `read`, and retries as `read_consistently`. A retry must resume after the last item."""
     previous_failure = None
     for _ in range(_MAX_READS):
         process = running_on(directory)
         try:
-            return read()
+            yield from read()
         except _TRANSIENT_ERRORS as problem:
             failure = getattr(problem, "what", str(problem)), str(getattr(problem, "where", ""))
             if failure == previous_failure or not (process or running_on(directory)):
                 raise
             previous_failure = failure
+        else:
+            return
     raise DirectoryKeptChanging(directory)
 
 
@@ -222,23 +233,55 @@ class LogFiles:
     def directory(self) -> pathlib.Path:
         return self.path if is_dir(self.path) else self.path.parent
 
+    @property
+    def is_member(self) -> bool:
+        """Whether the directory is that of a ZooKeeper member."""
+        try:
+            read_meta(_FILES, self.directory, ENSEMBLE_FORMAT)
+        except StorageRefused:
+            return False
+        return True
+
+    @property
+    def log_start(self) -> Offset:
+        """The base offset of the first segment, or else the end of the newest snapshot."""
+        return (
+            (segment_base(self.segments[0].name) or Offset(0)) if self.segments else self.newest_state.offset
+        )
+
+    @property
+    def oldest_state(self) -> OffsetAndEpoch:
+        """The oldest snapshot that the log continues; `LOG_START` if the log is complete."""
+        if not self.segments:
+            return self.newest_state
+        return next((id for id in (LOG_START, *self.snapshots) if id.offset >= self.log_start), LOG_START)
+
+    @property
+    def newest_state(self) -> OffsetAndEpoch:
+        return self.snapshots[-1] if self.snapshots else snapshot_id_of(self.path.name) or LOG_START
+
+    def state_before(self, offset: int) -> OffsetAndEpoch:
+        """The best start of a replay up to the record at `offset`. If all states are later, it is the oldest."""
+        usable = [id for id in self.snapshots if min(self.log_start, offset + 1) <= id.offset <= offset + 1]
+        return usable[-1] if usable else self.oldest_state
+
     def refuse_member(self) -> None:
         """Rejects the log of a ZooKeeper member, which has no metadata image.
 
         A single file may have been copied out of its directory, so its first records are checked too.
         """
         is_single = not is_dir(self.path)
-        with contextlib.suppress(StorageRefused):
-            read_meta(_FILES, self.directory, ENSEMBLE_FORMAT)
+        if self.is_member:
             raise belongs_to_ensemble("This file" if is_single else "This directory", self.path)
         if is_single and not self.is_kafka:
-            first = next((batch for batch in self.batches() if not batch.is_control), None)
+            first = next((batch for batch in self.readable_batches() if not batch.is_control), None)
             if first and not first.wraps_kafka_batch and isinstance(first.records()[0], OpaqueRecord):
                 raise belongs_to_ensemble("This file", self.path)
 
     def pieces(self, start: Offset = LOG_START.offset, position: int = 0) -> Iterator[Piece | UnreadableTail]:
         """Yields the batches that end after `start`, in order. For a snapshot file, it yields all batches.
 
+        They end at the first unreadable bytes. Only `checked_pieces` tells whether those are damage.
         Files that a running node deletes are skipped. `position` is where to begin in the segment that has `start`.
         """
         if is_snapshot(self.path):
@@ -269,67 +312,223 @@ class LogFiles:
                     return rest
         return self.pieces(last.batch.end_offset) if self.segments else iter(())
 
-    def batches(self, start: Offset = LOG_START.offset) -> Iterator[RecordBatch]:
-        """The log's intact batches that end after `start`."""
+    def readable_batches(self, start: Offset = LOG_START.offset) -> Iterator[RecordBatch]:
+        """The batches of `pieces`, for a search that may miss some."""
         return (piece.batch for piece in self.pieces(start) if isinstance(piece, Piece))
+
+    def checked_pieces(
+        self, start: Offset = LOG_START.offset, warn: Warn = ignore, after: Piece | None = None
+    ) -> Iterator[Piece | UnreadableTail]:
+        """Yields all retained batches that end after `start`, and then the torn tail, if there is one.
+
+        `warn` gets the damage that was passed on the way to `start`. `after` is the batch that ends there, if known.
+
+        Raises:
+            StorageRefused, Refused: the log is damaged after the last batch that was yielded.
+        """
+        if is_snapshot(self.path):
+            return self._checked_snapshot_file()
+        return _LogWalk(self, start, warn).checked(self.pieces_after(after) if after else self.pieces(start))
+
+    def _checked_snapshot_file(self) -> Iterator[Piece]:
+        for piece in self.format.snapshot_pieces(self.path):
+            if isinstance(piece, UnreadableTail):
+                raise _damaged("This snapshot is damaged", piece)
+            yield piece
+        if (id := snapshot_id_of(self.path.name)) is not None:
+            for _ in self.snapshot_batches(id):  # checks the footer
+                pass
+
+    def batches(self, start: Offset = LOG_START.offset) -> Iterator[RecordBatch]:
+        """The log's batches that end after `start`. Raises as `checked_pieces`."""
+        return (piece.batch for piece in self.checked_pieces(start) if isinstance(piece, Piece))
 
     def snapshot_batches(self, id: OffsetAndEpoch) -> Iterator[RecordBatch]:
         return self.format.snapshot_batches(self.directory, id)
 
-    def image(self, last: Offset | None = None) -> MetadataImage:
-        """The image at the end, or at the offset `last`. Inside a batch, that is the image before the batch.
+    def history(
+        self, choose_start: Callable[[LogFiles], OffsetAndEpoch], warn: Warn = ignore
+    ) -> Iterator[LoadedSnapshot | RecordBatch]:
+        """Yields the chosen state and every batch after it.
 
-        Raises:
-            Refused: the directory has no image at that offset.
+        If a running node deletes the next batches, it goes on with the newest snapshot. Raises as `checked_pieces`.
         """
-        return self.built(last).image()
+        reached: OffsetAndEpoch | None = None
+        listings = itertools.chain([self], map(LogFiles.at, itertools.repeat(self.path)))
 
-    def built(self, last: Offset | None = None) -> ImageBuilder:
+        def resume() -> Iterator[LoadedSnapshot | RecordBatch]:
+            nonlocal reached
+            files = next(listings)
+            if reached is None or reached.offset < min(files.log_start, files.newest_state.offset):
+                start = choose_start(files) if reached is None else files.newest_state
+                if start.offset:
+                    yield files._loaded(start)
+                reached = start
+            for batch in files._batches_after(reached, warn):
+                reached = batch.end
+                yield batch
+            if files.newest_state.offset > reached.offset or files.newest_state.epoch > reached.epoch:
+                yield files._loaded(files.newest_state)
+
+        return iterate_consistently(self.path, resume)
+
+    def _loaded(self, id: OffsetAndEpoch) -> LoadedSnapshot:
+        try:
+            return LoadedSnapshot(id, tuple(self.snapshot_batches(id)))
+        except StorageRefused as error:
+            if self.oldest_state.offset < id.offset:
+                earlier = f"`quorate image ls --offset {id.offset - 2}` reads the state before this snapshot"
+                error.remedy = f"{earlier};\n{error.remedy}"
+            raise
+
+    def _batches_after(self, state: OffsetAndEpoch, warn: Warn) -> Iterator[RecordBatch]:
+        if is_snapshot(self.path) and state.offset:
+            return
+        for piece in self.checked_pieces(state.offset, warn):
+            if isinstance(piece, UnreadableTail) or piece.batch.epoch < state.epoch:
+                return  # the latter is a diverged log, which the fetched snapshot replaces
+            if piece.batch.base_offset > state.offset:
+                why = f"offsets {state.offset} to {piece.batch.base_offset - 1} are missing"
+                raise Refused("The log has a gap.", where=str(piece.path), why=why)
+            state = piece.batch.end
+            yield piece.batch
+
+    def image(self) -> MetadataImage:
+        """The image at the end of the log. `LogReader` in history/ finds earlier ones. Raises as `checked_pieces`."""
+        return self.built().image()
+
+    def built(self) -> ImageBuilder:
         """Replays the log like `image`, but returns the builder."""
         self.refuse_member()
-        return read_consistently(self.path, lambda: LogFiles.at(self.path)._replay(last))
-
-    def _replay(self, last: Offset | None) -> ImageBuilder:
-        target_end = None if last is None else Offset(last + 1)
         builder = ImageBuilder()
-        if (file_snapshot_id := snapshot_id_of(self.path.name)) is not None and file_snapshot_id.offset > 0:
-            if target_end not in (None, file_snapshot_id.offset):
-                raise self._no_image_error(
-                    last, f"the snapshot has only the image at offset {file_snapshot_id.offset - 1}"
-                )
-            builder.load_snapshot(file_snapshot_id, self.snapshot_batches(file_snapshot_id))
-            return builder
-        usable = [
-            snapshot_id
-            for snapshot_id in self.snapshots
-            if target_end is None or snapshot_id.offset <= target_end
-        ]
-        start = usable[-1] if usable else LOG_START
-        if start.offset > 0:
-            builder.load_snapshot(start, self.snapshot_batches(start))
-        end = start.offset
-        for batch in self.batches(start.offset):
-            if batch.base_offset > end:
-                raise self._no_image_error(last, f"the log begins at offset {batch.base_offset}")
-            if target_end is not None and batch.end_offset > target_end:
-                return builder
-            builder.add(batch)
-            end = batch.end_offset
-        if target_end is not None and end < target_end:
-            raise self._no_image_error(
-                last, f"the log ends at offset {end - 1}" if end else "the log is empty"
-            )
+        for piece in LogFiles.at(self.path).history(lambda files: files.newest_state):
+            if isinstance(piece, LoadedSnapshot):
+                builder.load_snapshot(piece.id, piece.batches)
+            else:
+                builder.add(piece)
         return builder
 
-    def _no_image_error(self, last: Offset | None, why: str) -> Refused:
-        return Refused(
-            "This directory has no image at that offset." if last is not None else "The log has a gap.",
-            where=str(self.path),
-            why=why,
-            remedy="name another offset, or leave out --offset for the newest image"
-            if last is not None
-            else None,
-        )
+
+class _LogWalk:
+    """Follows the batches of a log from an offset, and tells damage from a torn tail where they end.
+
+    Recovery's own check decides that for a directory. It reads the log again, so it runs only if there is a doubt.
+    """
+
+    def __init__(self, files: LogFiles, start: Offset, warn: Warn) -> None:
+        self._files, self._warn = files, warn
+        self._is_directory = is_dir(files.path)
+        retained = min(files.log_start, files.newest_state.offset) if self._is_directory else files.log_start
+        self._start = max(start, retained)
+        self._last: Piece | None = None
+
+    @property
+    def _end(self) -> Offset:
+        return self._start if self._last is None else self._last.batch.end_offset
+
+    def checked(self, pieces: Iterator[Piece | UnreadableTail]) -> Iterator[Piece | UnreadableTail]:
+        files = self._files
+        # The bound is read first, because a running node raises it.
+        read_bound = files.format.flush_mark if self._is_directory else files.format.flushed_to
+        bound = read_bound(files.directory)
+        try:
+            tail = yield from self._chain(pieces)
+            while tail is not None and (resumed := self._resumed(tail)) is not None:
+                tail = yield from self._chain(resumed)
+            if self._is_directory:
+                self._check_directory(tail, bound)
+            else:
+                self._check_file(tail, bound)
+        except (StorageRefused, Refused) as error:
+            self._name_intact_part(error)
+            with with_ensemble_remedies() if files.is_member else contextlib.nullcontext():
+                raise
+        if tail is not None:
+            yield tail
+
+    def _chain(
+        self, pieces: Iterator[Piece | UnreadableTail]
+    ) -> Generator[Piece, None, UnreadableTail | None]:
+        """Yields batches while each continues the one before it. Kafka's checksum covers no offset or epoch."""
+        try:
+            for piece in pieces:
+                if isinstance(piece, UnreadableTail):
+                    return piece
+                batch, last = piece.batch, self._last
+                if batch.base_offset > self._end or (last and batch.base_offset < self._end):
+                    why = f"offset {batch.base_offset} is where offset {self._end} was expected"
+                    return _Gap(piece.path, piece.position, why)
+                if last and batch.epoch < last.batch.epoch:
+                    why = f"a batch of epoch {batch.epoch} follows epoch {last.batch.epoch}"
+                    return _Gap(piece.path, piece.position, why)
+                self._last = piece
+                yield piece
+        except kraft_log.KraftDamaged as error:
+            if error.tail is None:
+                raise
+            return _Gap(error.tail.path, error.tail.position, error.tail.why)
+        return None
+
+    def _resumed(self, tail: UnreadableTail) -> Iterator[Piece | UnreadableTail] | None:
+        """Returns the pieces from the start offset on, if the unreadable bytes lie before it."""
+        if self._last is not None:
+            return None
+        for piece in self._files.format.surviving_pieces(tail.path):
+            if isinstance(piece, UnreadableTail) or piece.position <= tail.position:
+                continue
+            if piece.batch.base_offset > self._start:
+                break
+            if piece.batch.end_offset >= self._start:
+                self._warn(
+                    [f"The log is damaged before offset {self._start}, where this read begins: {tail}"]
+                )
+                return self._files.pieces(self._start, piece.position)
+        return None
+
+    def _check_directory(self, tail: UnreadableTail | None, bound: Offset) -> None:
+        files = self._files
+        last_base = (segment_base(files.segments[-1].name) or 0) if files.segments else 0
+        if tail is None and max(bound, last_base) <= self._end:
+            return
+        log, _ = read_consistently(files.path, lambda: files.format.check_log(files.path))
+        if log.end.offset > self._end and (isinstance(tail, _Gap) or log.start > self._end):
+            raise Refused(
+                "The log has changed while it was read.",
+                where=str(files.path),
+                why=f"the batch at offset {self._end} was deleted or replaced",
+                remedy="try again",
+            )
+
+    def _check_file(self, tail: UnreadableTail | None, bound: Offset) -> None:
+        """Checks one segment. The bound of its directory says nothing about a clean end, unless no segment follows."""
+        path = self._files.path
+        if isinstance(tail, _Gap) or (tail is not None and bound > self._end):
+            raise _damaged("This segment is damaged", tail)
+        if bound > self._end and LogFiles.at(path.parent).segments[-1] == path:
+            why = f"it ends at offset {self._end}, but the node had flushed the records up to offset {bound}"
+            raise _damaged("This segment is damaged", UnreadableTail(path, path.stat().st_size, why))
+
+    def _name_intact_part(self, error: ExplainedError) -> None:
+        if self._last is None:
+            return
+        offset = self._end - 1
+        commands = f"`quorate log dump --to {offset}`"
+        if not self._files.is_member:
+            commands = f"`quorate image ls --offset {offset}` and {commands}"
+        error.remedy = f"to read the part before the damage, use {commands};\n{error.remedy}"
+
+
+class _Gap(UnreadableTail):
+    """A place after which intact batches follow that do not continue the log."""
+
+
+def _damaged(what: str, tail: UnreadableTail) -> StorageRefused:
+    return StorageRefused(
+        what,
+        where=f"{tail.path}, byte {tail.position}",
+        why=tail.why,
+        remedy="`quorate log verify` checks the whole directory; another node may have an intact copy",
+    )
 
 
 def is_snapshot(path: pathlib.Path) -> bool:

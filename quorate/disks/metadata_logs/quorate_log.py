@@ -14,12 +14,13 @@ from quorate.metadata.path_checks import exists
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.log_interface import StorageFailed
-from quorate.raft.core.voters import VoterSet
+from quorate.raft.core.voters import VoterHistory, VoterSet
 from quorate.raft.log.directory import DirectoryInfo, describe_directory
 from quorate.raft.log.errors import QuorumStateRefused
 from quorate.raft.log.identity import MetaProperties, locked_by, read_meta
 from quorate.raft.log.layout import BOOTSTRAP, FLUSHED, segment_base, unpack_flushed_offset
 from quorate.raft.log.quorum_state_file import QuorumStateFile, check_against_log
+from quorate.raft.log.recovery import RecoveryReport, survey
 from quorate.raft.log.scan import Stop, prefixes_from, scan
 from quorate.raft.log.snapshot_files import SnapshotReader, read_batches
 from quorate.server.snapshot_formats import in_format_1
@@ -60,14 +61,24 @@ def _prefixes(path: pathlib.Path, position: int) -> Iterator[tuple[int, Offset]]
 
 def flushed_to(directory: pathlib.Path) -> Offset:
     """Returns the highest flushed offset in the flush mark or in the batch prefixes of the last written segment."""
-    mark = bound = Offset(0)
-    with contextlib.suppress(OSError):
-        mark = unpack_flushed_offset(read_whole(_FILES, directory / FLUSHED)) or mark
+    mark, bound = flush_mark(directory), Offset(0)
     segments = [name for name in _FILES.names(directory) if segment_base(name) is not None]
     while segments and not bound:
         with contextlib.suppress(OSError):
             bound = max((offset for _, offset in _prefixes(directory / segments.pop(), 0)), default=bound)
     return max(mark, bound)
+
+
+def flush_mark(directory: pathlib.Path) -> Offset:
+    try:
+        return unpack_flushed_offset(read_whole(_FILES, directory / FLUSHED)) or Offset(0)
+    except OSError:
+        return Offset(0)
+
+
+def check_log(directory: pathlib.Path) -> tuple[RecoveryReport, VoterHistory]:
+    with contextlib.closing(survey(_FILES, directory, "read")) as surveyed:
+        return surveyed.report(), VoterHistory.of(surveyed.history.summary().control)
 
 
 def read_election(directory: pathlib.Path) -> tuple[ElectionState | None, VoterSet]:

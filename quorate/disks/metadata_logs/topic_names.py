@@ -86,12 +86,12 @@ def names_in_files(path: pathlib.Path) -> Names:
     with contextlib.suppress(*_UNREADABLE):
         files = LogFiles.at(path)
         if not is_dir(files.path):
-            yield from names_in_batches(files.batches())
+            yield from names_in_batches(files.readable_batches())
             files = LogFiles.at(files.directory)
         newest = files.snapshots[-1] if files.snapshots else LOG_START
-        yield from names_in_batches(files.batches(newest.offset))
+        yield from names_in_batches(files.readable_batches(newest.offset))
         if newest.offset > 0:
             yield from names_in_snapshot(newest, files.snapshot_batches(newest))
-            yield from names_in_batches(files.batches())
+            yield from names_in_batches(files.readable_batches())
         for id in files.snapshots[:-1]:
             yield from names_in_snapshot(id, files.snapshot_batches(id))

@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 
 from quorate.controller.config import ControllerConfig
-from quorate.disks.metadata_logs import kraft_export, kraft_import, kraft_log
+from quorate.disks.metadata_logs import kraft_export, kraft_import, kraft_log, quorate_log
 from quorate.disks.metadata_logs.kraft_directory import KraftPlan, write_kraft_files
 from quorate.disks.metadata_logs.offline_log import LogFiles, read_consistently
 from quorate.disks.metadata_logs.swap_steps import Swap, locked
@@ -30,7 +30,7 @@ from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, METADATA_VERSION
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.log_interface import StorageFailed
-from quorate.raft.core.voters import VoterHistory, VoterSet
+from quorate.raft.core.voters import VoterSet
 from quorate.raft.log.errors import IdentityMismatch, StorageRefused
 from quorate.raft.log.identity import (
     FORMAT,
@@ -42,7 +42,6 @@ from quorate.raft.log.identity import (
 )
 from quorate.raft.log.layout import LOCK, QUORUM_STATE, SUCCESSOR
 from quorate.raft.log.quorum_state_file import QuorumStateFile
-from quorate.raft.log.recovery import survey
 from quorate.raft.log.retired import HAND_BACK, RETIRED_FORMAT, TAKE_OVER, RetiredDirectory, SwapMark
 from quorate.raft.log.snapshot_files import FileSnapshotWriter
 from quorate.server.kafka_brokers.fetch import in_kafka_format
@@ -201,8 +200,7 @@ def _read_state(directory: Path, *, is_kafka: bool) -> RaftState:
         log, history = kraft_log.check_log(directory)
         election, _ = kraft_log.read_election(directory)
     else:
-        with contextlib.closing(survey(_FILES, directory, "read")) as log_survey:
-            log, history = log_survey.report(), VoterHistory.of(log_survey.history.summary().control)
+        log, history = quorate_log.check_log(directory)
         election = QuorumStateFile(_FILES, directory).read()
     if election is None or election.epoch < log.end.epoch:
         raise Refused(

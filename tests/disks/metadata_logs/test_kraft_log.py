@@ -26,7 +26,7 @@ from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch, read_batches
 from quorate.procedures.backups.backup import write_backup
 from quorate.raft.log.layout import segment_name
-from tests.disks.directories import Disk
+from tests.disks.directories import Disk, image_at
 from tests.disks.metadata_logs.kraft_imports import finalized, imported
 from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.procedures.offline_migration.hosts import tree
@@ -97,7 +97,7 @@ def test_import_reads_the_escapes_in_the_cluster_id_that_java_wrote(data):
 
 
 def test_a_snapshot_file_has_the_image_at_its_offset(data):
-    assert LogFiles.at(data / SNAPSHOT).image() == LogFiles.at(data).image(254)
+    assert LogFiles.at(data / SNAPSHOT).image() == image_at(data, 254)
 
 
 def test_log_tail_with_changes_hides_no_op_records(run, data):

@@ -17,7 +17,7 @@ from quorate.raft.log import identity
 from quorate.raft.log.directory import describe_directory, open_directory
 from quorate.raft.log.errors import CorruptLog, QuorumStateRefused
 from quorate.raft.log.layout import LOCK
-from tests.disks.directories import BATCHES, ENDS, Disk, topic
+from tests.disks.directories import BATCHES, ENDS, Disk, image_at, topic
 
 
 @pytest.fixture
@@ -48,13 +48,13 @@ def test_the_image_is_available_at_the_end_of_every_batch(disk):
     files = LogFiles.at(disk.path)
 
     assert _names(files.image()) == ["a", "b", "c"]
-    assert [_names(files.image(Offset(end - 1))) for end in ENDS] == [
+    assert [_names(image_at(files.path, Offset(end - 1))) for end in ENDS] == [
         [],
         ["a", "b"],
         ["a", "b"],
         ["a", "b", "c"],
     ]
-    assert [files.image(Offset(end - 1)).offset for end in ENDS] == [1, 3, 4, 5]
+    assert [image_at(files.path, Offset(end - 1)).offset for end in ENDS] == [1, 3, 4, 5]
 
 
 def test_an_offset_inside_a_batch_gives_the_image_before_it_with_a_note(disk, run):
@@ -70,8 +70,8 @@ def test_an_offset_inside_a_batch_gives_the_image_before_it_with_a_note(disk, ru
 
 @pytest.mark.parametrize("offset", [6, 100])
 def test_there_is_no_image_after_the_log_end(disk, offset):
-    with pytest.raises(Refused, match="has no image at that offset"):
-        LogFiles.at(disk.path).image(Offset(offset))
+    with pytest.raises(Refused, match="does not reach offset"):
+        image_at(disk.path, Offset(offset))
 
 
 def test_the_image_is_read_from_a_snapshot_after_the_log_prefix_is_deleted(disk):
@@ -84,7 +84,7 @@ def test_the_image_is_read_from_a_snapshot_after_the_log_prefix_is_deleted(disk)
 
     assert _names(after) == _names(before) == ["a", "b", "c"]
     assert before == after
-    assert _names(LogFiles.at(disk.path).image(Offset(3))) == ["a", "b"]
+    assert _names(image_at(disk.path, Offset(3))) == ["a", "b"]
 
 
 def test_the_path_of_a_snapshot_file_gives_its_batches(disk):

@@ -19,6 +19,7 @@ from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.sim.history import KINDS_WITH_VALUE, Ending
 from quorate.sim.images import ClientChanges
+from tests.disks.directories import image_at
 from tests.e2e.faults.clients import LONG_KEYS, Record, long_value
 
 
@@ -40,7 +41,7 @@ def judge_disk(node: NodeFiles, log: Sequence[RecordBatch], end: int) -> tuple[l
         if batch.end_offset <= end and batches.get(batch.base_offset) != batch.data
     ]
     try:
-        image = files.image(max([end, *(one.offset for one in files.snapshots)]) - 1)
+        image = image_at(files.path, max([end, *(one.offset for one in files.snapshots)]) - 1)
     except Refused as refusal:
         return [*problems, f"{node.name}: {refusal.text()}"], []
     return problems, [Image(node.name, image.offset, digest(image))]
