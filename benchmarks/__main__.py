@@ -11,7 +11,17 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from benchmarks import ensemble_backup, failover, handoff, health, move_leader, offline, planner, swap
+from benchmarks import (
+    ensemble_backup,
+    everyday,
+    failover,
+    handoff,
+    health,
+    move_leader,
+    offline,
+    planner,
+    swap,
+)
 from benchmarks.brokers import options as broker_options
 from benchmarks.brokers import report as broker_report
 from benchmarks.controllers import options as controller_options
@@ -89,6 +99,12 @@ BENCHMARKS: Final = {
         health.add_options,
         health.run,
         _outline,
+    ),
+    "everyday": Benchmark(
+        "the time and the memory of everyday commands at two sizes, and `log dump` beside Kafka's tool",
+        everyday.add_options,
+        everyday.run,
+        everyday.table,
     ),
     "peers": Benchmark(
         "single writes beside etcd, ZooKeeper and Kafka, or ZooKeeper ensembles side by side",

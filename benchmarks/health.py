@@ -59,7 +59,7 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     results = {}
     async with leaders.started(side, filled, directory, {}) as leader:
         servers = leader.quorum.bootstrap_servers
-        async with _broker_ports_held(servers):
+        async with broker_ports_held(servers):
             for command, exit_code in _COMMANDS.items():
                 line = f"{command} --bootstrap {servers}"
                 results[command] = await trio.to_thread.run_sync(measured, directory, line, exit_code)
@@ -69,7 +69,7 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
 
 
 @contextlib.asynccontextmanager
-async def _broker_ports_held(servers: str) -> AsyncIterator[None]:
+async def broker_ports_held(servers: str) -> AsyncIterator[None]:
     """Binds the ports of the simulated brokers without listening, so that a probe reaches no other program."""
     async with open_session(parse_servers([servers]), reporter=Printer(OutputFormat.TABLE)) as session:
         brokers = await read_brokers(session)
