@@ -57,7 +57,7 @@ from quorate.metadata.records import (
     PartitionRecord,
     TopicRecord,
 )
-from quorate.metadata.records.batch import WRAPPED_ENTRIES_AT, RecordBatch
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.cbor_rows import FORMS
 from quorate.metadata.records.codec import (
     EncodedRecords,
@@ -274,8 +274,8 @@ def records_and_runs(batch: RecordBatch) -> Sequence[AnyRecord | Run]:
 
 def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | Run]]:
     """Does the work of `records_and_runs` in short steps."""
-    if batch.wraps_kafka_batch and not batch.is_control:
-        return (yield from _read_kafka_batch(batch))
+    if (position := batch.kafka_entries_at) is not None and not batch.is_control:
+        return (yield from _read_kafka_batch(batch, position))
     if not batch.is_control and any(head in batch.data for head in _TAILS):
         # If anything is wrong, the codec reads the batch again, and raises the error that describes it.
         with suppress(ValueError, LookupError):
@@ -283,10 +283,10 @@ def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | Run]]:
     return batch.records()
 
 
-def _read_kafka_batch(batch: RecordBatch) -> Steps[list[AnyRecord | Run]]:
+def _read_kafka_batch(batch: RecordBatch, position: int) -> Steps[list[AnyRecord | Run]]:
     records: list[AnyRecord | Run] = []
     try:
-        for record in read_kafka_entries(batch.data, WRAPPED_ENTRIES_AT, range(batch.record_count)):
+        for record in read_kafka_entries(batch.data, position, range(batch.record_count)):
             records.append(record)
             if type(record) is Run or len(records) % _KAFKA_RECORDS_PER_STEP == 0:
                 yield

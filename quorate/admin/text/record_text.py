@@ -7,16 +7,20 @@ The records of a ZooKeeper member are shown as operations on paths; `reveal` add
 
 import base64
 import datetime
+import functools
 import json
+import operator
 import re
 import uuid
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final, NamedTuple
 
 import attrs
 
 from quorate.admin.text.wording import printable
 from quorate.ensemble.storage.operations import KINDS, operations
 from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.memo import ENTRY_BYTES, Memo, small_entry
 from quorate.metadata.records import (
     ALL_RECORDS,
     UNCHANGED,
@@ -26,14 +30,28 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.declare import REDACTED, fields_of
+from quorate.metadata.records.declare import (
+    INT32,
+    INT_RANGES,
+    REDACTED,
+    UUID,
+    ArrayOf,
+    Field,
+    Scalar,
+    fields_of,
+)
 
 _WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
+_id_text: Final = Memo(uuid_to_text, small_entry).__getitem__
 
 
 def type_name(record: AnyRecord | type[AnyRecord]) -> str:
     """Returns Kafka's name of a record type, such as `TOPIC_RECORD` or `KRAFT_VERSION_RECORD`."""
-    kind = record if isinstance(record, type) else type(record)
+    return _class_name(record if isinstance(record, type) else type(record))
+
+
+@functools.cache
+def _class_name(kind: type) -> str:
     return _WORD.sub("_", kind.__name__.replace("KRaft", "Kraft")).upper()
 
 
@@ -88,10 +106,14 @@ def record_line(offset: int, record: AnyRecord, *, reveal: bool = False, topic: 
     `topic` is the name that belongs to the record's topic id.
     """
     if not isinstance(record, OpaqueRecord):
-        name = {} if topic is None or isinstance(record, TopicRecord) else {"topic": topic}
-        return (
-            f"  {offset:>8}  {type_name(record)} v{record.version}  {_fields(name | _data(record))}".rstrip()
-        )
+        layout = _layout(type(record), record.version)
+        name = "" if topic is None or isinstance(record, TopicRecord) else f"topic={_short(topic)} "
+        texts = [
+            f"{field}={to_text(value)}"
+            for (field, _, to_text), value in zip(layout.fields, layout.values(record), strict=True)
+            if value is not UNCHANGED
+        ]
+        return f"  {offset:>8}  {layout.title}  {name}{' '.join(texts)}".rstrip()
     fields = operations(record.data, reveal=reveal)
     kind, ops = fields.pop("kind"), [(op.pop("op"), op) for op in fields.pop("ops")]
     if [name for name, _ in ops] == [kind]:
@@ -115,31 +137,91 @@ def batch_line(batch: RecordBatch) -> str:
     )
 
 
+@functools.lru_cache(maxsize=1)  # the records of a batch have one time
 def time_text(ms: int) -> str:
     """Formats a timestamp as ISO 8601 in UTC."""
     return datetime.datetime.fromtimestamp(ms / 1000, datetime.UTC).isoformat(timespec="milliseconds")
 
 
-def _data(record: Record, *, reveal: bool = False) -> dict[str, Any]:
-    is_revealed = reveal and isinstance(record, OpaqueRecord)
-    secret = set() if is_revealed else {field.name for field in record.secret_fields()}
+class _Field(NamedTuple):
+    """A field's printed name, and the functions that convert its values."""
+
+    name: str
+    to_json: Callable[[Any], Any]
+    to_text: Callable[[Any], str]
+
+
+class _Layout(NamedTuple):
+    """All that the records of one type and version have in common. Deriving it costs more than printing a record."""
+
+    title: str
+    fields: tuple[_Field, ...]
+    values: Callable[[Record], Sequence[Any]]
+    """Returns the values of these fields, with a placeholder for each secret."""
+
+
+@functools.cache
+def _layout(kind: type[AnyRecord], version: int) -> _Layout:
+    fields = tuple(kind.fields_at(version))
+    names = [field.name for field in fields]
+
+    def redacted_values(record: Record) -> list[Any]:
+        secret = {field.name for field in record.secret_fields()}
+        return [REDACTED if name in secret else getattr(record, name) for name in names]
+
+    # For a single name, attrgetter returns no tuple.
+    is_plain = len(fields) > 1 and all(field.declared.secret is None for field in fields)
+    values = operator.attrgetter(*names) if is_plain else redacted_values
+    return _Layout(f"{type_name(kind)} v{version}", tuple(map(_field, fields)), values)
+
+
+def _field(field: Field) -> _Field:
+    name, kind = _lower_first(field.kafka_name), field.declared.kind
+    if (
+        isinstance(kind, Scalar)
+        and kind in INT_RANGES
+        and not field.declared.nullable
+        and not field.declared.codes
+    ):
+        return _Field(name, int, str)
+    if kind in (UUID, ArrayOf(UUID), ArrayOf(INT32)):
+        return _Field(name, _json_value, _known_text)
+    return _Field(name, _json_value, _value_text)
+
+
+def _value_text(value: Any) -> str:
+    return _short(_json_value(value))
+
+
+def _entry_bytes(key: object, _value: object) -> int:
+    return ENTRY_BYTES * (1 + len(key) if isinstance(key, tuple) else 1)
+
+
+_known_text: Final = Memo(_value_text, _entry_bytes).__getitem__
+"""Ids and lists of brokers recur in the records of most partitions."""
+
+
+def _data(record: AnyRecord, *, reveal: bool = False) -> dict[str, Any]:
+    if reveal and isinstance(record, OpaqueRecord):
+        return _json_struct(record)
+    layout = _layout(type(record), record.version)
     return {
-        _lower_first(field.kafka_name): REDACTED if field.name in secret else _json_value(value)
-        for field in record.fields_at(record.version)
-        if (value := getattr(record, field.name)) is not UNCHANGED
+        field: to_json(value)
+        for (field, to_json, _), value in zip(layout.fields, layout.values(record), strict=True)
+        if value is not UNCHANGED
     }
 
 
 def _json_value(value: Any) -> Any:
     match value:
+        case None | int() | float() | str():
+            return value
         case uuid.UUID():
-            return uuid_to_text(value)
+            return _id_text(value)
         case bytes():
             return base64.b64encode(value).decode("ascii")
         case tuple():
             return [_json_value(item) for item in value]
-        case None | bool() | int() | float() | str():
-            return value
         case _ if attrs.has(type(value)):
             return _json_struct(value)
         case _:

@@ -4,7 +4,7 @@ ensemble.
 
 import difflib
 import pathlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Annotated, Any
 
 import attrs
@@ -27,7 +27,7 @@ from quorate.cli.terminal import completion
 from quorate.cli.terminal.log_command import log_command
 from quorate.cli.terminal.make_command import offline_command
 from quorate.cli.terminal.options import PathArgument, command_group
-from quorate.cli.terminal.output import OutputFormat, Printer, announce
+from quorate.cli.terminal.output import Printer, announce
 from quorate.cli.terminal.running_note import note_running
 from quorate.disks.metadata_logs.backup_file import is_backup, read_backup_file
 from quorate.disks.metadata_logs.diff import Divergence, compare
@@ -40,6 +40,7 @@ from quorate.disks.metadata_logs.verify import Verified, verify_directory
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Offset
+from quorate.metadata.image.runs import Run, records_and_runs
 from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -92,13 +93,13 @@ class _RecordFilter:
             if not self.types or type_name(record) in self.types or kind_name(record) in self.types:
                 yield offset, record
 
-    def _decode(self, batch: RecordBatch) -> tuple[AnyRecord, ...]:
+    def _decode(self, batch: RecordBatch) -> Sequence[AnyRecord]:
         """Decodes a batch. A Kafka batch with an unknown record is skipped, and reported once.
 
         A standby stores the log beyond such a batch.
         """
         try:
-            return batch.records()
+            return _records(batch)
         except MalformedRecord as error:
             if not batch.wraps_kafka_batch:
                 raise
@@ -107,6 +108,14 @@ class _RecordFilter:
                 self._reported.add(note)
                 announce(note)
             return ()
+
+
+def _records(batch: RecordBatch) -> Sequence[AnyRecord]:
+    """Returns `batch.records()`. The reader of runs makes the dump of a Kafka log about 1.5 times as fast."""
+    if batch.kafka_entries_at is None:
+        return batch.records()
+    items = records_and_runs(batch)
+    return [record for item in items for record in (item.records() if isinstance(item, Run) else [item])]
 
 
 # --- dump
@@ -169,21 +178,22 @@ def _pieces(path: pathlib.Path, first: Offset, warn: Warn) -> Iterator[Piece | U
 def _dump_batch(
     printer: Printer, topics: TopicNames, piece: Piece, records: list[tuple[int, AnyRecord]], reveal: bool
 ) -> None:
-    batch = piece.batch
-    _print_heading(printer, f"{batch_line(batch)}  at byte {piece.position}")
-    if not records:
-        document = {"file": piece.path.name, "position": piece.position, **batch_document(batch)}
-        if not printer.is_text:
-            printer.line(document, "")
-    for offset, record in records:
-        topic = topics.of(record)
-        printer.line(
+    batch, file = piece.batch, piece.path.name
+    if printer.is_text:
+        lines = [
+            record_line(offset, record, reveal=reveal, topic=topics.of(record)) for offset, record in records
+        ]
+        printer.line({}, "\n".join([f"{batch_line(batch)}  at byte {piece.position}", *lines]))
+    elif not records:
+        printer.line({"file": file, "position": piece.position, **batch_document(batch)}, "")
+    else:
+        printer.json_lines(
             {
-                "file": piece.path.name,
+                "file": file,
                 **log_record_document(batch, offset, record, reveal=reveal),
-                "topic": topic,
-            },
-            record_line(offset, record, reveal=reveal, topic=topic),
+                "topic": topics.of(record),
+            }
+            for offset, record in records
         )
 
 
@@ -402,10 +412,7 @@ def export(printer: Printer, path: WholeDirectory, show_data: ShowDataOption = F
     """
     note_running(path)
     info = describe_any_directory(path)
-    lines = Printer(OutputFormat.JSON)
-    printer.printed = True
-    for document in exported(path, info, reveal=show_data):
-        lines.line(document, "")
+    printer.json_lines(exported(path, info, reveal=show_data))
 
 
 def _print_heading(printer: Printer, text: str) -> None:

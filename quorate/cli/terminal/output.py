@@ -69,6 +69,12 @@ class Printer:
         sys.stdout.write((json.dumps(document) if is_json else printable_lines(text)) + "\n")
         sys.stdout.flush()
 
+    def json_lines(self, documents: Iterable[Document]) -> None:
+        """Prints many JSON documents, each in one line. Unlike `line`, it flushes only after the last."""
+        self.printed = True
+        sys.stdout.writelines(json.dumps(document) + "\n" for document in documents)
+        sys.stdout.flush()
+
     def warn(self, warnings: Iterable[str]) -> None:
         """Prints warnings about probable mistakes to stderr, each once. They do not change the result."""
         warn(warnings)

@@ -12,6 +12,7 @@ import attrs
 import pytest
 from crc32c import crc32c
 
+from quorate.admin.text.record_text import record_document
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.disks.metadata_logs import kraft_log
 from quorate.disks.metadata_logs.kraft_directory import KraftDirectoryRefused, read_kraft_directory
@@ -67,6 +68,16 @@ def test_log_dump_shows_the_same_batch_positions_as_kafkas_dump(run, release):
         ]
         theirs = re.findall(r"baseOffset: (\d+) .* position: (\d+) .* size: (\d+)", dump.read_text())
         assert ours == [tuple(map(int, one)) for one in theirs] != []
+
+
+@pytest.mark.parametrize("release", ["3.9.2", "4.3.1"])
+def test_log_dump_shows_the_records_that_the_general_decoder_reads(run, release):
+    segment = ARTEFACTS / f"log-{release}" / segment_name(0)
+    ran = run("log", "dump", str(segment), "--output", "json").checked()
+    expected = [record_document(record) for batch in _batches(segment) for record in batch.records()]
+    assert [
+        {key: line[key] for key in expected[0]} for line in map(json.loads, ran.out.splitlines())
+    ] == expected
 
 
 @pytest.mark.parametrize("name", ["data", f"data/{PARTITION}", "server.properties"])
