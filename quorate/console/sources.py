@@ -228,7 +228,8 @@ class StoredSource(HistorySource):
             show()
 
     async def _read(self, *, from_newest: bool) -> None:
-        await trio.to_thread.run_sync(self._replay, self._whole, self._log.history(from_newest=from_newest))
+        pieces = self._log.history(from_newest=from_newest, warn=self._warn)
+        await trio.to_thread.run_sync(self._replay, self._whole, pieces)
 
     def _details(self) -> Document:
         is_unknown = self.loading and self.history.is_partial  # the size is that of the whole history

@@ -7,6 +7,7 @@ One thread may add batches while others read a `Window`.
 
 import bisect
 import contextlib
+import re
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence, Set
 from functools import cached_property
 from typing import Final
@@ -37,6 +38,7 @@ from quorate.metadata.records.redaction import without_secrets
 _Records = Sequence[tuple[int, r.AnyRecord | Run]]
 """Records with their offsets. A run of partition records has the offset of its first."""
 
+_UNKNOWN_RECORD: Final = re.compile(r"unknown record: (frame \d+ api key|type) -?\d+ version -?\d+$")
 _STEP_BYTES: Final = 300
 """The size of a `Step` without its state and its changes."""
 
@@ -284,13 +286,16 @@ def explaining_errors(end_offset: Callable[[], int]) -> Iterator[None]:
         yield
     except (MalformedRecord, ReplayError, CannotReplay) as error:
         cause = error.__cause__ if isinstance(error, CannotReplay) else error
+        if isinstance(cause, ReplayError):
+            why = str(cause)
+        else:  # the rest of the text about a malformed record may quote a secret
+            unknown = _UNKNOWN_RECORD.search(str(cause))
+            why = "a record is damaged, or of a newer release" + (f" ({unknown[0]})" if unknown else "")
         raise Refused(
             f"The log cannot be read beyond offset {end_offset()}.",
-            # The text about a malformed record may quote a secret.
-            why=str(cause)
-            if isinstance(cause, ReplayError)
-            else "a record is damaged, or of a newer release",
-            remedy="run `quorate log verify` on a node's directory",
+            why=why,
+            remedy="if a later release wrote it, use a later release of Quorate; otherwise run `quorate log verify`\n"
+            "on a node's directory. --offset of `quorate image` reads an earlier state",
         ) from error
 
 

@@ -15,6 +15,7 @@ from typing import Final, Self
 import attrs
 
 from quorate.admin.error_translation import belongs_to_ensemble
+from quorate.admin.text.shell import quote
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.disks.metadata_logs import kraft_log, quorate_log
 from quorate.disks.metadata_logs.backup_file import is_backup, read_backup_file
@@ -35,11 +36,12 @@ from quorate.raft.core.log_interface import SnapshotNotFound, StorageFailed
 from quorate.raft.log.directory import DirectoryInfo, describe_directory
 from quorate.raft.log.errors import StorageRefused, with_ensemble_remedies
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, read_meta, refuse_retired
-from quorate.raft.log.layout import BOOTSTRAP, segment_base, snapshot_id_of
+from quorate.raft.log.layout import BOOTSTRAP, segment_base, snapshot_id_of, snapshot_name
 
 _FILES: Final = RealFiles()
 _MAX_READS: Final = 10
 _MAX_NAMES: Final = 10
+_VERIFY: Final = "`quorate log verify` checks the whole directory; another node may have an intact copy"
 _TRANSIENT_ERRORS: Final = (
     StorageRefused,
     StorageFailed,
@@ -375,11 +377,18 @@ class LogFiles:
     def _loaded(self, id: OffsetAndEpoch) -> LoadedSnapshot:
         try:
             return LoadedSnapshot(id, tuple(self.snapshot_batches(id)))
-        except StorageRefused as error:
+        except (StorageRefused, CorruptBatch) as cause:
+            remedy = _VERIFY
             if self.oldest_state.offset < id.offset:
-                earlier = f"`quorate image ls --offset {id.offset - 2}` reads the state before this snapshot"
-                error.remedy = f"{earlier};\n{error.remedy}"
-            raise
+                remedy = (
+                    f"to read the state before it, use {_image_command(self.path, id.offset - 2)};\n{remedy}"
+                )
+            raise StorageRefused(
+                "This snapshot is damaged",
+                where=self.directory / snapshot_name(id),
+                why=getattr(cause, "why", None) or str(cause),
+                remedy=remedy,
+            ) from cause
 
     def _batches_after(self, state: OffsetAndEpoch, warn: Warn) -> Iterator[RecordBatch]:
         if is_snapshot(self.path) and state.offset:
@@ -512,9 +521,9 @@ class _LogWalk:
         if self._last is None:
             return
         offset = self._end - 1
-        commands = f"`quorate log dump --to {offset}`"
+        commands = f"`quorate log dump {quote(self._files.path)} --to {offset}`"
         if not self._files.is_member:
-            commands = f"`quorate image ls --offset {offset}` and {commands}"
+            commands = f"{_image_command(self._files.path, offset)}\nor {commands}"
         error.remedy = f"to read the part before the damage, use {commands};\n{error.remedy}"
 
 
@@ -527,8 +536,12 @@ def _damaged(what: str, tail: UnreadableTail) -> StorageRefused:
         what,
         where=f"{tail.path}, byte {tail.position}",
         why=tail.why,
-        remedy="`quorate log verify` checks the whole directory; another node may have an intact copy",
+        remedy=_VERIFY,
     )
+
+
+def _image_command(path: pathlib.Path, offset: int) -> str:
+    return f"`quorate image ls --offset {offset} --directory {quote(path)}`"
 
 
 def is_snapshot(path: pathlib.Path) -> bool:

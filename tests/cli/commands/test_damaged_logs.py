@@ -14,7 +14,6 @@ from quorate.disks.metadata_logs.log_source import DirectorySource
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.history.replay import History, moment_of_step
 from quorate.history.stored_log import StoredLog
-from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records import (
     BeginTransactionRecord,
     ConfigRecord,
@@ -23,7 +22,7 @@ from quorate.metadata.records import (
 )
 from quorate.procedures.backups.backup import write_backup
 from quorate.raft.log.errors import StorageRefused
-from quorate.raft.log.layout import FLUSHED, segment_name
+from quorate.raft.log.layout import FLUSHED, pack_prefix, segment_name
 from quorate.server.kafka_brokers.fetch import in_kafka_format
 from tests.disks.directories import BATCHES, CLUSTER, Disk, image_at, topic
 
@@ -160,7 +159,7 @@ def test_every_reader_reports_damage_and_can_read_the_part_before_it(copy, produ
         assert ran.code == 1, line
         assert re.search("damaged|records of this log are lost", ran.err + ran.out), (line, ran)
         if line in WITH_HINT:
-            assert f"`quorate image ls --offset {BAD - 1}`" in ran.err + ran.out, line
+            assert f"`quorate image ls --offset {BAD - 1} --directory {log.path}" in ran.err + ran.out, line
     status = _console(log.path)
     assert "damaged" in status["error"]["what"]
     assert status["end"]["offset"] == BAD - 1
@@ -171,7 +170,7 @@ def test_every_reader_reports_damage_and_can_read_the_part_before_it(copy, produ
     ):
         assert _topics(log.run(line)) == NAMES[:2], line
     assert log.run(f"image ls --directory LOG --offset {BAD}").code == 1
-    assert log.run("storage recover LOG --dry-run").code == 0
+    assert log.run("storage recover LOG --from LOG --dry-run").code == 0
 
 
 @pytest.mark.parametrize("product", ["quorate", "kafka"])
@@ -234,7 +233,7 @@ def test_the_state_before_a_damaged_snapshot_can_be_read(tmp_path, run):
     file.write_bytes(file.read_bytes()[:-1])
     line = "image", "ls", "/topics/byName", "--directory", str(disk.path)
 
-    assert "--offset 3`" in run(*line).checked(1).err
+    assert "--offset 3 " in run(*line).checked(1).err
     assert run(*line, "--offset", "3").checked().out == "a/\nb/\n"
 
 
@@ -264,13 +263,15 @@ def test_a_read_goes_on_from_a_snapshot_if_the_running_node_deletes_the_log(tmp_
     disk = Disk(tmp_path / "data")
     with disk.opened() as log:
         stored = StoredLog.at(disk.path)
-        disk.snapshot(log, 9, [*BATCHES[0], topic("z")])
-        log.reset_to_snapshot(OffsetAndEpoch(Offset(9), disk.epoch))
+        disk.snapshot(log, 6, [*BATCHES[0], topic("z")])
         disk.append(log, [topic("later")])
+        *_, last = LogFiles.at(disk.path).batches()
+        disk.segment.unlink()
+        (disk.path / segment_name(6)).write_bytes(pack_prefix(6, 0, 6, last.data) + last.data)
 
         snapshot, batch = stored.history()
 
-    assert (snapshot.id.offset, batch.records()) == (9, (topic("later"),))
+    assert (snapshot.id.offset, batch.records()) == (6, (topic("later"),))
 
 
 def test_the_commands_and_the_console_agree_on_the_state_at_every_offset(tmp_path):
