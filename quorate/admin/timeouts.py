@@ -3,6 +3,9 @@
 from typing import Final
 
 DEFAULT_TIMEOUT_S: Final = 10
+DEFAULT_WAIT_S: Final = 3600
+"""For how long a command waits for nodes to catch up, unless it is given a timeout."""
+POLL_S: Final = 1.0
 
 
 def timeout_ms(given_s: float | None, configured_ms: int | None) -> int:

@@ -18,6 +18,7 @@ import attrs
 import trio
 
 from quorate.admin.client.guardrails import ask_voters
+from quorate.admin.client.logged_values import logged_moves
 from quorate.admin.client.node_state import (
     BrokerProbe,
     Registration,
@@ -45,7 +46,7 @@ from quorate.metadata.reporting import Warn, ignore
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import FailureKind
-from quorate.procedures.replicas.wait_reading import logged_moves, read_waits
+from quorate.procedures.replicas.wait_reading import read_waits
 
 _FETCH_INTERVAL_S: Final = 0.1
 _RETRY_INTERVAL_S: Final = 1.0

@@ -1,6 +1,7 @@
 """The logic of operations with several steps: backups, recoveries, replica moves, mixed quorums, offline migrations.
 
 backups/            takes, verifies and rotates backups
+health/             decides whether a cluster is healthy, nodes may stop, or a broker is back
 recovery/           creates a new quorum or ensemble from a log or a backup, and compares it with the brokers' disks
 replicas/           reassignments, drains, demotions and their throttles
 undo/               restores earlier ACLs, topic configs and quotas with admin requests

@@ -6,7 +6,7 @@ import tracemalloc
 
 import pytest
 
-from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth
+from quorate.admin.client.cluster_values import Partition
 from quorate.console import config_views, partition_list, state_views
 from quorate.console.query import Query
 from quorate.console.sources import StoredSource
@@ -16,6 +16,7 @@ from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.codes import Scope
 from quorate.metadata.configs.releases import KAFKA_3_9, KAFKA_4
 from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.procedures.health.topic_health import Condition, TopicHealth
 from tests.history.logs import MIN_ISR, Log, config
 
 
@@ -68,7 +69,7 @@ def test_a_tile_and_its_list_have_the_partitions_that_cluster_health_counts(wind
     expected = []
     for name, partition in all_partitions(window).items():
         topic, adding = TopicHealth(name="", id=None), partition.adding_replicas
-        topic.add(Degraded(partition.leader >= 0, partition.replicas, partition.isr, adding, 2))
+        topic.add(Partition("", 0, partition.leader, partition.replicas, partition.isr, adding=adding), 2)
         expected += [name] * topic.counts.get(condition, 0)
 
     assert listed(window, health=health, sort="topic") == expected

@@ -2,7 +2,7 @@
 through given brokers, such as those being demoted.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -27,6 +27,11 @@ class BrokerList:
     """Whether fenced brokers are listed. Kafka 3.9 leaves them out."""
     is_complete: bool = False
     """Whether every registered broker is listed, as at a controller. A broker omits those without its listener."""
+    listeners: Mapping[int, Sequence[Address]] = attrs.Factory(dict)
+    """All addresses of each broker that only the metadata log lists. The client's settings may fit only one."""
+
+    def addresses(self, id: int) -> Sequence[Address]:
+        return self.listeners.get(id) or [Address(self.by_id[id].host, self.by_id[id].port)]
 
     @property
     def running(self) -> dict[int, Address]:

@@ -12,23 +12,30 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.client.brokers import LIST_CONTROLLERS, UNFENCED_BROKERS
-from quorate.admin.client.config_losses import Layers, Values, altered, broker_keys, inherited, losses
+from quorate.admin.client.config_losses import (
+    Layers,
+    Values,
+    altered,
+    broker_keys,
+    inherited,
+    losses,
+    removal_losses,
+    topic_losses,
+)
 from quorate.admin.client.configs import describe_request, node_configs_request
-from quorate.admin.client.impact import Impact, hidden_topic_warnings
-from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.impact import Impact
+from quorate.admin.client.reader import ClusterReader, NoSource
 from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
-from quorate.metadata.configs.losses import LOSSES
+from quorate.metadata.configs.losses import LOSSES, UNCLEAN_ELECTION
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.configs import (
     DescribeConfigsResult,
     IncrementalAlterableConfig,
 )
 from quorate.network.addresses import Address
-from quorate.network.cluster_client import NeedsBroker
 from quorate.network.connection import Failure
 
 _Changes = Sequence[IncrementalAlterableConfig]
@@ -53,7 +60,7 @@ async def topic_config_impact(session: Session, names: Sequence[str], changes: _
         return Impact()
     topics, unread = await describe_topics(session, names)
     warnings = _unread_warnings(unread)
-    brokers, is_complete = await _brokers(session)
+    brokers, is_complete = await _brokers(ClusterReader(session))
     fallbacks = [inherited(layers) for layers in brokers.values()]
     assumed = {} if fallbacks else inherited(await cluster_defaults(session))
     deleted = {change.name for change in changes if change.config_operation == AlterOperation.DELETE}
@@ -61,9 +68,11 @@ async def topic_config_impact(session: Session, names: Sequence[str], changes: _
     for name, topic in topics.items():
         if not is_complete and deleted & topic.own.keys():
             warnings.append(_UNKNOWN_DEFAULTS_WARNING)
-        described = {key: text for key, text in topic.effective.items() if key not in topic.own}
+        described = {
+            key: text for key, text in topic.effective.items() if key not in (*topic.own, UNCLEAN_ELECTION)
+        }
         for fallback in fallbacks or [assumed | described]:
-            for loss in losses({**fallback, **topic.own}, fallback | altered(topic.own, changes)):
+            for loss in topic_losses(fallback, topic.own, altered(topic.own, changes)):
                 topics_by_loss[loss].add(name)
     return Impact(
         warnings=[
@@ -78,14 +87,15 @@ async def broker_config_impact(session: Session, names: Sequence[str], changes: 
     changes = [change for change in changes if change.name in broker_keys()]
     if not names or not changes:
         return Impact()
-    brokers, is_complete = await _brokers(session)
+    reader = ClusterReader(session)
+    brokers, is_complete = await _brokers(reader)
     warnings = [] if is_complete else [_UNKNOWN_DEFAULTS_WARNING]
     topics_by_broker: defaultdict[str, set[str]] = defaultdict(set)
-    for (topic, _), partition in (await read_partitions(session)).items():
-        for holder in (_ALL_BROKERS, *map(str, partition.replica_nodes)):
+    for (topic, _), partition in (await reader.partitions()).items():
+        for holder in (_ALL_BROKERS, *map(str, partition.replicas)):
             topics_by_broker[holder].add(topic)
     topics, unread = await describe_topics(session, sorted(topics_by_broker[_ALL_BROKERS]))
-    warnings += [*_unread_warnings(unread), *await hidden_topic_warnings(session)]
+    warnings += [*_unread_warnings(unread), *(gap.text for gap in reader.gaps)]
     assumed = dict.fromkeys(names, await cluster_defaults(session))
     if is_complete:
         assumed.pop(_ALL_BROKERS, None)
@@ -99,11 +109,17 @@ async def broker_config_impact(session: Session, names: Sequence[str], changes: 
             if name in names:
                 changed[source] = altered(layers.get(source, {}), changes)
         before, after = inherited(layers), inherited(changed)
-        for loss in losses(before, after):
+        shared = (
+            layers.get(ConfigSource.DYNAMIC_DEFAULT_BROKER, {}),
+            changed.get(ConfigSource.DYNAMIC_DEFAULT_BROKER, {}),
+        )
+        unknown = [*removal_losses(*shared, after)]
+        for loss in (*losses(before, after), *unknown):
             topics_by_loss.setdefault(loss, set())
         for topic in topics_by_broker[broker] & topics.keys():
             overrides = topics[topic].own
-            for loss in losses({**before, **overrides}, {**after, **overrides}):
+            inherited_losses = () if UNCLEAN_ELECTION in overrides else unknown
+            for loss in (*losses({**before, **overrides}, {**after, **overrides}), *inherited_losses):
                 topics_by_loss.setdefault(loss, set()).add(topic)
     return Impact(
         warnings=[
@@ -141,10 +157,10 @@ def _unread_warnings(topics: Collection[str]) -> list[str]:
     return [warning] if topics else []
 
 
-async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
+async def _brokers(reader: ClusterReader) -> tuple[dict[str, Layers], bool]:
     """Returns the configs of the running brokers that describe them, and whether all did."""
-    addresses = await broker_addresses(session)
-    configs = await broker_layers(session, addresses)
+    addresses = await broker_addresses(reader)
+    configs = await broker_layers(reader.session, addresses)
     return configs, bool(configs) and len(configs) == len(addresses)
 
 
@@ -161,14 +177,10 @@ async def broker_layers(session: Session, addresses: Mapping[str, Address], *key
     return configs
 
 
-async def broker_addresses(session: Session) -> Mapping[str, Address]:
-    """Returns the brokers' addresses by id, without the active controller, which lists itself among them."""
-    with contextlib.suppress(NeedsBroker):
-        nodes = (await session.read(UNFENCED_BROKERS)).brokers
-        controllers = (await session.read(LIST_CONTROLLERS)).brokers
-        return {
-            str(node.broker_id): Address(node.host, node.port) for node in nodes if node not in controllers
-        }
+async def broker_addresses(reader: ClusterReader) -> Mapping[str, Address]:
+    """Returns the unfenced brokers' addresses by id, or none if nothing lists them."""
+    with contextlib.suppress(NoSource):
+        return {str(id): address for id, address in (await reader.unfenced_addresses()).items()}
     return {}
 
 

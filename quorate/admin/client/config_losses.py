@@ -14,7 +14,9 @@ from quorate.metadata.configs.losses import (
     POLICY,
     RETENTIONS,
     TIERED,
+    UNCLEAN_ELECTION,
     keeps_messages,
+    known_value,
     limit_of,
     may_apply,
 )
@@ -38,9 +40,15 @@ def broker_keys() -> dict[str, str]:
 
 
 def inherited(layers: Layers, keys: Collection[str] = LOSSES) -> dict[str, str]:
-    """Returns the values that a topic without overrides inherits on this broker."""
+    """Returns the values that a topic without overrides inherits on this broker.
+
+    The controller holds elections, so unclean.leader.election.enable in a broker's configuration file has no effect.
+    """
     merged = {
-        name: text for source in _SOURCES_BY_PRECEDENCE for name, text in layers.get(source, {}).items()
+        name: text
+        for source in _SOURCES_BY_PRECEDENCE
+        for name, text in layers.get(source, {}).items()
+        if (source, name) != (ConfigSource.STATIC_BROKER, UNCLEAN_ELECTION)
     }
     values = {key: TOPIC_KEYS[key].default or "" for key in keys}
     for key in keys:
@@ -69,6 +77,24 @@ def altered(overrides: Values, changes: Iterable[IncrementalAlterableConfig]) ->
             case _:
                 values[change.name] = operand
     return values
+
+
+def topic_losses(defaults: Values, before: Values, after: Values) -> Iterator[str]:
+    """Yields a sentence for each harmful difference between a topic's own configs `before` and `after`."""
+    yield from losses({**defaults, **before}, {**defaults, **after})
+    yield from removal_losses(before, after, defaults)
+
+
+def removal_losses(before: Values, after: Values, defaults: Values) -> Iterator[str]:
+    """Yields a sentence if a value that forbids unclean elections is removed, unless `losses` finds that already.
+
+    The active controller's configuration then decides. No broker knows it, and it may change with the next leader.
+    """
+    is_removed = UNCLEAN_ELECTION in before and UNCLEAN_ELECTION not in after
+    values = (known_value(UNCLEAN_ELECTION, configs.get(UNCLEAN_ELECTION)) for configs in (before, defaults))
+    if is_removed and "true" not in values:
+        effect = LOSSES[UNCLEAN_ELECTION].effect
+        yield f"{UNCLEAN_ELECTION}=false is removed, and if the controller's default is true, {effect}"
 
 
 def losses(before: Values, after: Values) -> Iterator[str]:

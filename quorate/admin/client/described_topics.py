@@ -7,7 +7,7 @@ import attrs
 
 from quorate.admin.client.partitions import topics_request
 from quorate.admin.client.session import Session
-from quorate.admin.client.topic_health import try_read_page
+from quorate.admin.client.topic_pages import try_read_page
 from quorate.metadata.protocol.topics import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,

@@ -5,28 +5,18 @@ Early fencing means that the controller fences a crashed broker before its sessi
 
 from collections.abc import Iterable, Mapping
 
-from quorate.admin.client.adding_replicas import AddingReplicas
+from quorate.admin.client.cluster_values import Partition
 from quorate.controller.engine.early_fencing.availability import REASONS, Availability
 from quorate.controller.engine.early_fencing.isr_check import is_too_small
-from quorate.metadata.protocol.cluster import MetadataResponseTopic
 
 
-def states_by_broker(
-    reported: Mapping[int, str],
-    topics: Iterable[MetadataResponseTopic],
-    adding: AddingReplicas,
-) -> dict[int, str]:
+def states_by_broker(reported: Mapping[int, str], partitions: Iterable[Partition]) -> dict[int, str]:
     """Completes the active controller's report with the ISRs that would block an early fence now."""
     blocked = {
         broker_id
-        for topic in topics
-        for partition in topic.partitions
-        if is_too_small(
-            partition.isr_nodes,
-            len(partition.replica_nodes),
-            adding.get((topic.name or "", partition.partition_index), ()),
-        )
-        for broker_id in partition.isr_nodes
+        for partition in partitions
+        if is_too_small(partition.isr, len(partition.replicas), partition.adding)
+        for broker_id in partition.isr
     }
     return {
         broker_id: Availability.SMALL_ISR.value

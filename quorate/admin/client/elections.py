@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorate.admin.client.marks import read_preferred_leaders
-from quorate.admin.client.partitions import by_topic, read_partitions
+from quorate.admin.client.partitions import by_topic
+from quorate.admin.client.reader import read_partitions
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
@@ -32,11 +33,9 @@ async def elect_all(session: Session, election_type: int) -> Outcomes:
     partitions = await read_partitions(session)
     if election_type == PREFERRED:
         preferred = await read_preferred_leaders(session, partitions)
-        candidates = [
-            name for name, partition in partitions.items() if partition.leader_id != preferred[name]
-        ]
+        candidates = [name for name, partition in partitions.items() if partition.leader != preferred[name]]
     else:
-        candidates = [name for name, partition in partitions.items() if partition.leader_id < 0]
+        candidates = [name for name, partition in partitions.items() if not partition.has_leader]
     return await elect(session, election_type, candidates)
 
 

@@ -8,13 +8,13 @@ from collections.abc import Callable
 
 import trio
 
-from quorate.admin.client.broker_wait import POLL_S
 from quorate.admin.client.brokers import UNFENCED_BROKERS
 from quorate.admin.client.leader_move import NotYet, Outcome, move_leader
 from quorate.admin.client.quorum_view import describe_quorum, quorum_view
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import node_names
+from quorate.admin.timeouts import POLL_S
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.network.cluster_client import NoResponse
 

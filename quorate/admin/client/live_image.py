@@ -14,9 +14,9 @@ async def committed_image(session: Session) -> MetadataImage:
     return image
 
 
-async def replayed(log: LiveLog) -> MetadataImage:
-    """Reads the log up to the high watermark, and returns the metadata there."""
-    builder = ImageBuilder()
+async def replayed(log: LiveLog, builder: ImageBuilder | None = None) -> MetadataImage:
+    """Reads the log up to the high watermark, and returns the metadata there. `builder` has what was read before."""
+    builder = builder or ImageBuilder()
     while (piece := await log.next(wait=False)) is not None:
         if isinstance(piece, LoadedSnapshot):
             builder.load_snapshot(piece.id, piece.batches)

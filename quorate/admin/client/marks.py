@@ -5,12 +5,12 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 from quorate.admin.client.authorized_operations import may_describe_configs
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.client.configs import described, node_configs_request
 from quorate.admin.client.guardrails import REQUEST_ERRORS, readable_guardrails
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.image.guardrails import BROKER_KINDS, Guardrails
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
 
 
 async def read_marks(send: Callable[[Any], Awaitable[Any]], brokers: Iterable[int]) -> Guardrails:
@@ -26,13 +26,11 @@ async def read_marks(send: Callable[[Any], Awaitable[Any]], brokers: Iterable[in
 
 
 async def read_preferred_leaders(
-    session: Session, partitions: Mapping[TopicPartition, MetadataResponsePartition]
+    session: Session, partitions: Mapping[TopicPartition, Partition]
 ) -> dict[TopicPartition, int]:
     """Returns the replica that the active controller prefers in each partition. A Kafka controller ignores marks."""
-    first = (partition.replica_nodes[0] for partition in partitions.values())
+    first = (partition.replicas[0] for partition in partitions.values())
     marked = (await read_marks(session.write, first)).leads_last
     if marked:
         marked = (await readable_guardrails(session)).enforced().leads_last
-    return {
-        name: min(partition.replica_nodes, key=marked.__contains__) for name, partition in partitions.items()
-    }
+    return {name: min(partition.replicas, key=marked.__contains__) for name, partition in partitions.items()}

@@ -3,20 +3,17 @@
 Unless a topic overrides it, the value is a default that may come from a node's configuration file, so nodes can
 disagree. Each caller chooses whose value counts:
 
-- `BrokerDefaults.effective`: that of the partition's leader, which decides whether a write succeeds now.
+- `ClusterReader.min_isr`: that of the partition's leader, which decides whether a write succeeds now.
 - `read_highest`: the highest, because any broker may lead after a reassignment.
-- `read_at_broker`: that of one broker, in a rolling restart.
 - `read_at_controller`: the active controller's, on which guardrails act.
 - `read_common_default`: the one of all brokers, which eligible leader replicas must not lower.
 """
 
-import contextlib
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 import attrs
 
-from quorate.admin.client.authorized_operations import may_describe_configs
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.configs import describe_request, described, node_configs_request
 from quorate.admin.client.results import check_response
@@ -32,7 +29,6 @@ from quorate.metadata.protocol.configs import (
     DescribeConfigsResponse,
 )
 from quorate.network.addresses import Address
-from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import Failure
 
 MIN_ISR: Final = "min.insync.replicas"
@@ -66,25 +62,41 @@ class BrokerDefaults:
         return self.by_broker.get(leader, topic.value if is_shared else None)
 
 
-async def read_defaults(session: Session, brokers: BrokerList) -> BrokerDefaults:
-    """Asks the unfenced brokers for their defaults, if the principal may."""
-    may_ask = brokers.running and await may_describe_configs(session.read)
-    at_controller = brokers.is_complete or not brokers.by_id  # a broker would list itself
-    return BrokerDefaults(await ask_brokers(session, brokers.running) if may_ask else {}, at_controller)
+@attrs.frozen
+class MinIsr:
+    """The effective min.insync.replicas of some topics."""
+
+    by_topic: Mapping[str, Setting]
+    defaults: BrokerDefaults
+
+    def under(self, topic: str, leader: int) -> int | None:
+        """Returns the topic's value under this leader, or None if it is unknown."""
+        return self.defaults.effective(self.by_topic.get(topic), leader)
 
 
-async def ask_brokers(session: Session, addresses: Mapping[int, Address]) -> dict[int, int]:
-    """Returns the default of each of these brokers that responds promptly."""
-    return await _ask(attrs.evolve(session, timeout_ms=min(session.timeout_ms, session.probe_ms)), addresses)
+async def ask_brokers(
+    session: Session, addresses: Mapping[int, Address], inheriting_topic: str | None = None
+) -> dict[int, int]:
+    """Returns the default of each of these brokers that responds promptly.
+
+    A broker also reveals it for a topic that has no value of its own, which needs no permission on the cluster.
+    """
+    prompt = attrs.evolve(session, timeout_ms=min(session.timeout_ms, session.probe_ms))
+    return await _ask(prompt, addresses, inheriting_topic)
 
 
-async def _ask(session: Session, addresses: Mapping[int, Address]) -> dict[int, int]:
-    responses = await session.call_each(addresses, lambda id: node_configs_request(id, MIN_ISR))
+async def _ask(
+    session: Session, addresses: Mapping[int, Address], topic: str | None = None
+) -> dict[int, int]:
+    responses = await session.call_each(
+        addresses, lambda id: node_configs_request(id, MIN_ISR) if topic is None else _topics_request([topic])
+    )
     return {
         id: setting.value
         for id, response in responses.items()
         if not isinstance(response, Failure)
         for setting in settings_in(response).values()
+        if setting.source != ConfigSource.TOPIC
     }
 
 
@@ -126,17 +138,6 @@ async def read_highest(session: Session, brokers: BrokerList, topics: Collection
         for config in result.configs:
             min_isr[topic] = max(min_isr[topic], parse_min_isr(config.value))
     return min_isr
-
-
-async def read_at_broker(session: Session, address: Address, topics: Collection[str]) -> dict[str, int]:
-    """Returns the min.insync.replicas of these topics at one broker. It omits topics that it does not describe."""
-    settings: dict[str, Setting] = {}
-    with contextlib.suppress(NoResponse):
-        for names in in_parts(sorted(topics)):
-            settings |= settings_in(
-                await session.client.call_at(address, _topics_request(names), session.timeout_ms)
-            )
-    return {topic: setting.value for topic, setting in settings.items()}
 
 
 async def read_at_controller(session: Session, leader: Mapping[int, Address]) -> tuple[int, str | None]:

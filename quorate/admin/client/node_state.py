@@ -114,10 +114,7 @@ class Registration:
 
 
 def listed_registrations(brokers: BrokerList) -> dict[int, Registration]:
-    return {
-        id: Registration(broker.is_fenced, [Address(broker.host, broker.port)])
-        for id, broker in brokers.by_id.items()
-    }
+    return {id: Registration(broker.is_fenced, brokers.addresses(id)) for id, broker in brokers.by_id.items()}
 
 
 def logged_registrations(image: MetadataImage) -> dict[int, Registration]:

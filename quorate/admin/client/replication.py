@@ -20,12 +20,10 @@ from quorate.admin.client.configs import described, node_configs_request
 from quorate.admin.client.partitions import topics_request
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session
-from quorate.admin.client.topic_health import try_read_page
 from quorate.cluster.leader_search import ask_leader
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.protocol.offsets import LATEST, offsets_request
-from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest
 from quorate.network.addresses import Address, parse_server
 from quorate.network.failures import Failure
 from quorate.server.observations import METADATA_LAGS, MetadataLag, Observation
@@ -137,18 +135,3 @@ async def _log_ends(
         for part in topic.partitions
         if part.error_code is ErrorCode.none
     }
-
-
-async def has_successors(session: Session, leader: int, serving: Set[int]) -> bool:
-    """Tells whether each partition of this leader has another in-sync or eligible replica among `serving`."""
-    request = DescribeTopicPartitionsRequest(topics=())
-    with contextlib.suppress(ExplainedError):
-        while (page := await try_read_page(session, request)) and page.topics:
-            for part in (part for topic in page.topics for part in topic.partitions):
-                successors = {*part.isr_nodes, *(part.eligible_leader_replicas or ())} - {leader}
-                if part.leader_id == leader and successors.isdisjoint(serving):
-                    return False
-            if page.next_cursor is None:
-                return True
-            request = attrs.evolve(request, cursor=page.next_cursor)
-    return False

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.client import impact
+from quorate.admin.client import impact_reading
 from quorate.admin.client.results import check_response
 from quorate.admin.text.parsing import principal, trim
 from quorate.admin.text.table import Table
@@ -120,7 +120,9 @@ async def expire_token(
 ) -> None:
     """Expires a delegation token."""
     request = ExpireDelegationTokenRequest(hmac=_hmac(hmac), expiry_time_period_ms=expiry_time_period)
-    await show_impact(session, partial(impact.token_expiry_impact, session, request.hmac), dry_run=dry_run)
+    await show_impact(
+        session, partial(impact_reading.token_expiry_impact, session, request.hmac), dry_run=dry_run
+    )
     if dry_run:
         return
     response = await session.write(request)

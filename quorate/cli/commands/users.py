@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.client import impact
+from quorate.admin.client import impact_reading
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.scram_files import FileFormat, read_credentials
@@ -227,7 +227,7 @@ async def _alter(
         session.printer.warn(warning for credential in added for warning in password_warnings(credential))
     if verb != "created":
         read = partial(
-            impact.password_change_impact, session, names, [text.mechanism for text in added], removed
+            impact_reading.password_change_impact, session, names, [text.mechanism for text in added], removed
         )
         await show_impact(session, read, dry_run=dry_run)
     if dry_run:

@@ -14,7 +14,7 @@ from typing import Any
 
 import attrs
 
-from quorate.admin.client.partitions import same_topics
+from quorate.admin.client.topic_checks import same_topics
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.table import Table

@@ -6,14 +6,13 @@ from typing import Annotated, Final
 
 import typer
 
-from quorate.admin.client.partitions import ALL_TOPICS
+from quorate.admin.client.reader import ClusterReader, read_topic_names
 from quorate.admin.client.session import Session
 from quorate.admin.text import parsing
 from quorate.admin.text.shell import in_quotes
 from quorate.cli.terminal.command_line import corrected
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import MetadataResponseTopic
 
 ABSENT: Final = frozenset({ErrorCode.unknown_topic_or_partition, ErrorCode.unknown_topic_id})
 """The error codes of a missing topic."""
@@ -35,11 +34,6 @@ PatternsOption = Annotated[
 ]
 ExcludeInternal = Annotated[bool, typer.Option("--exclude-internal", help="Exclude internal topics.")]
 IfExists = Annotated[bool, typer.Option("--if-exists", help="Skip topics that do not exist.")]
-
-
-async def all_topics(session: Session) -> list[MetadataResponseTopic]:
-    response = await session.read(ALL_TOPICS)
-    return sorted(response.topics, key=lambda topic: topic.name or "")
 
 
 def required(topics: list[str] | None) -> list[str]:
@@ -76,7 +70,7 @@ async def expand_patterns(session: Session, texts: Sequence[str], *, if_exists: 
     """
     if not any(map(_PATTERN.search, texts)):
         return list(texts)
-    present = [topic.name or "" for topic in await all_topics(session)]
+    present = await read_topic_names(ClusterReader(session))
     names: list[str] = []
     for text in texts:
         matched = [name for name in present if matches(text, name)] if _PATTERN.search(text) else [text]

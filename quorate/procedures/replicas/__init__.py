@@ -10,7 +10,7 @@ planning            plans on a running cluster, within the `limits` of the confi
 progress            the remaining bytes and time
 log_dirs            compares the log directories of a plan file with those of the brokers
 run                 the engine: moves one batch after the other, resumes and cancels
-requests            lists, starts and cancels reassignments
+requests            starts and cancels reassignments
 permissions         the permissions that the principal lacks for a plan
 state               the file that says what the engine has changed and not yet undone
 throttle            the engine's throttles, beside those of others

@@ -1,10 +1,11 @@
 """Predicts what cancelling reassignments destroys."""
 
-from quorate.admin.client.impact import Impact, partition_names
+from quorate.admin.client.cluster_values import partition_names
+from quorate.admin.client.impact import Impact
+from quorate.admin.client.reader import ClusterReader, NoSource
+from quorate.admin.client.reassignments import Ongoing
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import node_names
-from quorate.network.cluster_client import NeedsBroker
-from quorate.procedures.replicas.wait_reading import Ongoing, read_moves
 
 
 async def cancellation_impact(session: Session, ongoing: Ongoing) -> Impact:
@@ -14,8 +15,8 @@ async def cancellation_impact(session: Session, ongoing: Ongoing) -> Impact:
         deletion = f", and delete its new copy on {node_names('broker', move.adding_replicas)}"
         targets.append(f"cancel the move of {topic}-{index}{deletion if move.adding_replicas else ''}")
     try:
-        moves = await read_moves(session, ongoing)
-    except NeedsBroker:
+        moves = await ClusterReader(session).moves(ongoing)
+    except NoSource:
         moves = {}
     warnings = []
     if unknown := ongoing.keys() - moves.keys():

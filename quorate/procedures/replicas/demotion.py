@@ -10,14 +10,14 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from quorate.admin.client import elections
-from quorate.admin.client.impact import hidden_topic_warnings
+from quorate.admin.client.cluster_values import Partition, partitions_of
 from quorate.admin.client.marks import read_marks
-from quorate.admin.client.partitions import partitions_of, read_partitions, read_topics
+from quorate.admin.client.reader import ClusterReader, read_topics
+from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.image.guardrails import GuardrailKind
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.procedures.replicas.checks import broker_names, partition_names
 from quorate.procedures.replicas.demotion_file import DemotionFile
 from quorate.procedures.replicas.demotion_plan import (
@@ -31,7 +31,6 @@ from quorate.procedures.replicas.demotion_plan import (
 from quorate.procedures.replicas.marking import change_marks
 from quorate.procedures.replicas.permissions import read_permission_warnings
 from quorate.procedures.replicas.reorder import REASSIGNING, predict_failures, reorder, wait_until_visible
-from quorate.procedures.replicas.requests import read_reassignments
 from quorate.procedures.replicas.state import locked
 from quorate.procedures.replicas.view import Move
 
@@ -81,7 +80,7 @@ class Demoter:
         failures = _drop_failed(plan, cluster, failures)
         expected = dict(cluster.partitions)
         for topic_partition, leader in plan.leaders.items():
-            expected[topic_partition] = attrs.evolve(expected[topic_partition], leader_id=leader)
+            expected[topic_partition] = expected[topic_partition]._replace(leader=leader)
         result = self._result(cluster, plan, failures, expected)
         self.session.reporter.warn(
             await read_permission_warnings(self.session, result.changes, is_throttled=False)
@@ -104,12 +103,12 @@ class Demoter:
                 failures[topic_partition] = error.text()
                 del plan.leaders[topic_partition]
 
-            def is_visible(topic_partition: TopicPartition, partition: MetadataResponsePartition) -> bool:
-                has_order = plan.orders.get(topic_partition) in (None, partition.replica_nodes)
+            def is_visible(topic_partition: TopicPartition, partition: Partition) -> bool:
+                has_order = plan.orders.get(topic_partition) in (None, partition.replicas)
                 return has_order and plan.leaders.get(topic_partition) in (None, *possible_leaders(partition))
 
             await wait_until_visible(self.session, {*plan.orders, *plan.leaders}, is_visible)
-            result = self._result(cluster, plan, failures, await read_partitions(self.session))
+            result = self._result(cluster, plan, failures, await ClusterReader(self.session).partitions())
             if self.undo:
                 needed = {
                     topic_partition: saved
@@ -141,14 +140,13 @@ class Demoter:
         if unlisted := {topic for topic, _ in state.saved} - topics.keys():
             # This fails for a topic that ACLs hide, whose saved orders would be dropped like a deleted topic's.
             topics |= await read_topics(self.session, unlisted)
-        self.session.reporter.warn(await hidden_topic_warnings(self.session))
         partitions = partitions_of(topics)
-        holders = (broker for partition in partitions.values() for broker in partition.replica_nodes)
+        holders = (broker for partition in partitions.values() for broker in partition.replicas)
         marked = (await read_marks(self.session.write, holders)).leads_last
         cluster = ClusterPartitions(
             partitions=partitions,
             leads_last=marked - changed_marks if self.undo else marked | changed_marks,
-            topic_ids={name: str(topic.topic_id) for name, topic in topics.items()},
+            topic_ids={name: str(topic.id) for name, topic in topics.items()},
             reassigning=reassigning,
         )
         plan = plan_demotion(cluster, state, self.brokers, undo=self.undo)
@@ -180,7 +178,7 @@ class Demoter:
         cluster: ClusterPartitions,
         plan: DemotionPlan,
         failures: Mapping[TopicPartition, str],
-        afterwards: Mapping[TopicPartition, MetadataResponsePartition],
+        afterwards: Mapping[TopicPartition, Partition],
     ) -> DemotionResult:
         must_not_lead = self.brokers & plan.demoted
         unresolved = {
@@ -208,7 +206,7 @@ def _drop_failed(
     """Removes the failed orders from the plan. Returns the failures, except where the order was already right."""
     relevant = {}
     for topic_partition, reason in failures.items():
-        if plan.orders.pop(topic_partition) != cluster.partitions[topic_partition].replica_nodes:
+        if plan.orders.pop(topic_partition) != cluster.partitions[topic_partition].replicas:
             plan.leaders.pop(topic_partition, None)
             relevant[topic_partition] = reason
     return relevant
@@ -221,10 +219,10 @@ def _changes(cluster: ClusterPartitions, plan: DemotionPlan) -> list[Change]:
         change = Change(
             topic=topic_partition[0],
             partition=topic_partition[1],
-            before=partition.replica_nodes,
-            after=plan.orders.get(topic_partition, partition.replica_nodes),
-            leader_before=partition.leader_id,
-            leader_after=plan.leaders.get(topic_partition, partition.leader_id),
+            before=partition.replicas,
+            after=plan.orders.get(topic_partition, partition.replicas),
+            leader_before=partition.leader,
+            leader_after=plan.leaders.get(topic_partition, partition.leader),
         )
         if change.before != change.after or change.leader_before != change.leader_after:
             changes.append(change)

@@ -10,9 +10,8 @@ from collections.abc import Set as AbstractSet
 
 import attrs
 
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.records import NO_LEADER
 
 
@@ -41,7 +40,7 @@ class Demotions:
 class ClusterPartitions:
     """The partitions of a cluster at one moment."""
 
-    partitions: Mapping[TopicPartition, MetadataResponsePartition]
+    partitions: Mapping[TopicPartition, Partition]
     topic_ids: Mapping[str, str]
     reassigning: Collection[TopicPartition]
     leads_last: frozenset[int] = frozenset()
@@ -73,12 +72,12 @@ def plan_demotion(
     for topic_partition, partition in cluster.partitions.items():
         topic_id = cluster.topic_ids[topic_partition[0]]
         if saved := state.saved.get(topic_partition):
-            if topic_partition in cluster.reassigning or saved.applies_to(topic_id, partition.replica_nodes):
+            if topic_partition in cluster.reassigning or saved.applies_to(topic_id, partition.replicas):
                 plan.saved[topic_partition] = saved
             else:
                 plan.superseded.append(topic_partition)
-        needs_order = topic_partition in plan.saved or not plan.demoted.isdisjoint(partition.replica_nodes)
-        if brokers.isdisjoint(partition.replica_nodes) or not needs_order:
+        needs_order = topic_partition in plan.saved or not plan.demoted.isdisjoint(partition.replicas)
+        if brokers.isdisjoint(partition.replicas) or not needs_order:
             continue
         if topic_partition in cluster.reassigning:
             plan.postponed.append(topic_partition)
@@ -87,31 +86,29 @@ def plan_demotion(
     return plan
 
 
-def possible_leaders(partition: MetadataResponsePartition) -> set[int]:
+def possible_leaders(partition: Partition) -> set[int]:
     """Returns the leader, or the brokers that may be it if it lacks the client's listener.
 
     Metadata hides the id of such a leader, but shows it as both in sync and offline.
     """
-    if partition.leader_id != NO_LEADER:
-        return {partition.leader_id}
-    if partition.error_code is ErrorCode.listener_not_found:
-        return {*partition.isr_nodes} & {*partition.offline_replicas}
+    if partition.leader != NO_LEADER:
+        return {partition.leader}
+    if partition.has_unlisted_leader:
+        return {*partition.isr} & {*partition.offline}
     return set()
 
 
-def why_still_leader(
-    partition: MetadataResponsePartition, demoted: AbstractSet[int], leads_last: AbstractSet[int]
-) -> str:
+def why_still_leader(partition: Partition, demoted: AbstractSet[int], leads_last: AbstractSet[int]) -> str:
     """Explains why a demoted broker leads this partition."""
-    if len(partition.replica_nodes) == 1:
+    if len(partition.replicas) == 1:
         return "it has no other replica"
-    if demoted >= {*partition.replica_nodes}:
+    if demoted >= {*partition.replicas}:
         return "all of its replicas are demoted"
-    if len(partition.isr_nodes) == 1:
+    if len(partition.isr) == 1:
         return "no other replica is in sync"
-    if demoted >= {*partition.isr_nodes}:
+    if demoted >= {*partition.isr}:
         return "only demoted replicas are in sync"
-    if demoted | leads_last >= {*partition.isr_nodes}:
+    if demoted | leads_last >= {*partition.isr}:
         return "the other in-sync replicas are marked leads.last"
     if len(possible_leaders(partition)) > 1:
         return "its leader is unknown, because several replicas lack the listener of --bootstrap"
@@ -121,12 +118,12 @@ def why_still_leader(
 def _plan_partition(
     plan: DemotionPlan,
     topic_partition: TopicPartition,
-    partition: MetadataResponsePartition,
+    partition: Partition,
     topic_id: str,
     brokers: AbstractSet[int],
     leads_last: AbstractSet[int],
 ) -> None:
-    current = partition.replica_nodes
+    current = partition.replicas
     saved = plan.saved.get(topic_partition) or SavedOrder(topic_id=topic_id, original=current)
     order = _order(saved.original, partition, plan.demoted, leads_last)
     # An order that seems to be in place is requested again, because the metadata may predate the last command.
@@ -136,7 +133,7 @@ def _plan_partition(
     preferred = order[0]
     leaders = possible_leaders(partition)
     is_outranked = preferred in leads_last and not leads_last >= {*order}
-    can_take_over = preferred in partition.isr_nodes and bool(leaders) and not is_outranked
+    can_take_over = preferred in partition.isr and bool(leaders) and not is_outranked
     is_affected = not leaders.isdisjoint(plan.demoted) or preferred in brokers or preferred != current[0]
     if can_take_over and is_affected and preferred not in plan.demoted:
         plan.leaders[topic_partition] = preferred
@@ -144,16 +141,16 @@ def _plan_partition(
 
 def _order(
     original: tuple[int, ...],
-    partition: MetadataResponsePartition,
+    partition: Partition,
     demoted: AbstractSet[int],
     leads_last: AbstractSet[int],
 ) -> tuple[int, ...]:
     """Puts the demoted brokers last, so that a failover also prefers the others."""
     others = [broker for broker in original if broker not in demoted]
     if not others:
-        return partition.replica_nodes
+        return partition.replicas
     if original[0] in demoted or not demoted.isdisjoint(possible_leaders(partition)):
-        successor = min(others, key=lambda broker: (broker not in partition.isr_nodes, broker in leads_last))
+        successor = min(others, key=lambda broker: (broker not in partition.isr, broker in leads_last))
         others.remove(successor)
         others.insert(0, successor)
     return (*others, *(broker for broker in original if broker in demoted))

@@ -2,11 +2,14 @@
 so that it gets no new replicas (KIP-1066).
 """
 
+import posixpath
 from collections.abc import Collection, Mapping
 from typing import Final
 
 import attrs
 
+from quorate.admin.client.authorized_operations import may_describe_configs
+from quorate.admin.client.configs import described, node_configs_request
 from quorate.admin.client.guardrails import leader_address
 from quorate.admin.client.partitions import by_topic
 from quorate.admin.client.results import check_response
@@ -14,7 +17,9 @@ from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.configs import DescribeConfigsResponse
 from quorate.metadata.protocol.log_dirs import (
     DescribableLogDirTopic,
     DescribeLogDirsRequest,
@@ -27,6 +32,7 @@ from quorate.network.connection import Failure
 from quorate.procedures.replicas.throttle import configs_request
 
 CORDON: Final = "cordoned.log.dirs"
+_LOG_DIRS: Final = ("log.dirs", "log.dir")
 
 
 @attrs.frozen(kw_only=True)
@@ -43,6 +49,12 @@ class Disks:
     """The directories that are offline."""
     why_incomplete: str | None = None
     """Why `sizes` may lack replicas."""
+    cordon_doubt: str | None = None
+    """Why `read_cordons` may have missed a cordon."""
+
+    @property
+    def has_answered(self) -> bool:
+        return self.is_cordoned is not None
 
 
 async def read_disks(
@@ -71,15 +83,40 @@ async def read_replica_sizes(
 
 
 async def read_cordons(session: Session, addresses: Mapping[int, Address]) -> dict[int, Disks]:
-    """Reads whether these brokers are cordoned. It sends them nothing if the cluster does not support cordons."""
+    """Reads whether these brokers are cordoned. It sends them nothing if the cluster does not support cordons.
+
+    DescribeLogDirs omits a cordon that is in the broker's configuration file, so its configs are read too.
+    """
     if not addresses or not await has_cordons(session):
         return {}
-    return await read_disks(session, addresses, with_replicas=False)
+    disks = await read_disks(session, addresses, with_replicas=False)
+    uncordoned = {id: addresses[id] for id in disks if disks[id].is_cordoned is False}
+    may_ask = uncordoned and await may_describe_configs(session.read)
+    responses = await session.call_each(
+        uncordoned if may_ask else {}, lambda id: node_configs_request(id, CORDON, *_LOG_DIRS)
+    )
+    return {id: _with_configured_cordon(log_dirs, responses.get(id)) for id, log_dirs in disks.items()}
+
+
+def _with_configured_cordon(disks: Disks, response: DescribeConfigsResponse | Failure | None) -> Disks:
+    if disks.is_cordoned is not False:
+        return disks if disks.is_cordoned else attrs.evolve(disks, cordon_doubt=disks.why_incomplete)
+    if (configs := described(response)) is None:
+        why = response.text if isinstance(response, Failure) else "that needs DESCRIBE_CONFIGS on the cluster"
+        return attrs.evolve(disks, cordon_doubt=f"its {CORDON} could not be read: {why}")
+    cordoned = _paths(configs.get(CORDON))
+    configured = _paths(next(filter(None, map(configs.get, _LOG_DIRS)), None))
+    covers_all = any(paths and paths <= cordoned for paths in (configured, {*disks.contents}))
+    return attrs.evolve(disks, is_cordoned="*" in cordoned or covers_all)
+
+
+def _paths(text: str | None) -> set[str]:
+    return {posixpath.normpath(path) for path in split_list(text or "") if path}
 
 
 async def has_cordons(session: Session) -> bool:
     """Tells whether the cluster's metadata.version lets a broker be cordoned."""
-    versions = await session.write(API_VERSIONS)
+    versions = await session.client.call_any(API_VERSIONS, session.timeout_ms)
     levels: dict[str, int] = {
         feature.name: feature.max_version_level for feature in versions.finalized_features
     }

@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.client.brokers import read_brokers
-from quorate.admin.client.partitions import read_topics
+from quorate.admin.client.reader import read_topics
 from quorate.admin.client.session import Session
 from quorate.admin.text.broker_state import FENCED
 from quorate.admin.text.partition_files import Assignments, TopicPartition
@@ -141,7 +141,7 @@ async def compare_logs(
     }
     addresses = {**fenced, **brokers.running_with_data, **(listeners or {})}
     topics = await read_topics(session, (name for name, _ in replicas))
-    topic_ids = {name: topic.topic_id for name, topic in topics.items()}
+    topic_ids = {name: topic.id for name, topic in topics.items()}
     queries = ReplicaQueries(session, addresses, topic_ids)
     logs = await _read_logs(
         queries, [(id, partition) for partition, ids in replicas.items() for id in ids if id in addresses]

@@ -9,7 +9,6 @@ from collections.abc import Collection, Mapping
 import attrs
 
 from quorate.admin.client import elections
-from quorate.admin.client.partitions import has_leader
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.errors import ErrorCode
@@ -72,7 +71,7 @@ class LongestLogElection:
                 if code in elections.SUCCESSES
             ]
             partitions = await wait_until_visible(
-                self.session, elected, lambda _, partition: has_leader(partition)
+                self.session, elected, lambda _, partition: partition.has_leader
             )
             await self._restore_orders(
                 [topic_partition for topic_partition in changed if topic_partition not in failures], outcomes
@@ -81,7 +80,7 @@ class LongestLogElection:
             if changed:
                 self.session.reporter.warn([f"the replicas of {partition_names(changed)} may stay reordered"])
             raise
-        leaders = {topic_partition: partition.leader_id for topic_partition, partition in partitions.items()}
+        leaders = {topic_partition: partition.leader for topic_partition, partition in partitions.items()}
         for topic_partition, leader in leaders.items():
             best = self._order(topic_partition)[0]
             if leader != best and outcomes[topic_partition][0] is ErrorCode.none:
@@ -153,7 +152,7 @@ class LongestLogElection:
         for topic_partition in current.partitions.keys() & partitions:
             reassignment = current.ongoing.get(topic_partition)
             replicas = (
-                current.partitions[topic_partition].replica_nodes
+                current.partitions[topic_partition].replicas
                 if reassignment is None
                 else reassignment.replicas
             )

@@ -10,21 +10,21 @@ import attrs
 
 from quorate.admin.client import running_brokers
 from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.cluster_values import Gap, Partition
 from quorate.admin.client.marks import read_marks
 from quorate.admin.client.min_isr import MIN_ISR, read_highest
-from quorate.admin.client.partitions import has_leader, read_partitions
+from quorate.admin.client.reader import ClusterReader, read_partitions
+from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import Failure
 from quorate.procedures.replicas.checks import broker_names, partition_names
 from quorate.procedures.replicas.disks import Disks, read_cordons, read_disks
-from quorate.procedures.replicas.requests import read_reassignments
 from quorate.procedures.replicas.unlisted import BrokerStatus, read_unlisted
 from quorate.procedures.replicas.view import Broker, Move, View
 
@@ -37,21 +37,22 @@ _USUAL_FACTOR: Final = 3
 class Replicas:
     """The partitions of some topics, and all reassignments. Metadata alone mixes a move's old and new replicas."""
 
-    partitions: Mapping[TopicPartition, MetadataResponsePartition]
+    partitions: Mapping[TopicPartition, Partition]
     ongoing: Mapping[TopicPartition, OngoingPartitionReassignment]
+    gaps: Sequence[Gap] = ()
 
     def origin(self, topic_partition: TopicPartition) -> tuple[int, ...]:
         """Returns the replicas that the partition has if its reassignment is cancelled."""
         reassignment = self.ongoing.get(topic_partition)
         if reassignment is None:
-            return self.partitions[topic_partition].replica_nodes
+            return self.partitions[topic_partition].replicas
         return tuple(broker for broker in reassignment.replicas if broker not in reassignment.adding_replicas)
 
     def target(self, topic_partition: TopicPartition) -> tuple[int, ...]:
         """Returns the replicas that the partition has when its reassignment has ended."""
         reassignment = self.ongoing.get(topic_partition)
         if reassignment is None:
-            return self.partitions[topic_partition].replica_nodes
+            return self.partitions[topic_partition].replicas
         return tuple(
             broker for broker in reassignment.replicas if broker not in reassignment.removing_replicas
         )
@@ -80,7 +81,8 @@ async def read_replicas(
             raise
         session.reporter.warn([f"a partition that is moving will seem to have too many replicas. {refusal}"])
         ongoing = {}
-    return Replicas(partitions=await read_partitions(session, topics), ongoing=ongoing)
+    reader = ClusterReader(session)
+    return Replicas(partitions=await reader.partitions(topics), ongoing=ongoing, gaps=reader.gaps)
 
 
 async def read_cluster(
@@ -98,10 +100,11 @@ async def read_cluster(
     disks = await read_cordons(session, listed.running_with_data)
     replicas = await read_replicas(session, topics, may_miss_moves=may_miss_moves)
     partitions = replicas.partitions
-    doubts = [
-        f"broker {id} could not be asked whether it is cordoned: {log_dirs.why_incomplete}"
+    doubts = [gap.text for gap in replicas.gaps]
+    doubts += [
+        f"broker {id} could not be asked whether it is cordoned: {log_dirs.cordon_doubt}"
         for id, log_dirs in disks.items()
-        if log_dirs.is_cordoned is None
+        if log_dirs.cordon_doubt
     ]
     cordoned = {id for id, log_dirs in disks.items() if log_dirs.is_cordoned}
     for id in await _lightweight_brokers_in_mixed_cluster(session, listed):
@@ -111,7 +114,7 @@ async def read_cluster(
         id: Broker(rack=broker.rack, fenced=broker.is_fenced, cordoned=id in cordoned)
         for id, broker in listed.by_id.items()
     }
-    holders = {id for partition in partitions.values() for id in partition.replica_nodes}
+    holders = {id for partition in partitions.values() for id in partition.replicas}
     unlisted = await read_unlisted(session, listed, holders.union(expected_brokers))
     for id, status in unlisted.items():
         if status is BrokerStatus.UNKNOWN and _is_in_sync(id, partitions.values()):
@@ -125,14 +128,14 @@ async def read_cluster(
         no_replicas=marks.no_replicas,
         leads_last=marks.leads_last,
         assignments={topic_partition: replicas.target(topic_partition) for topic_partition in partitions},
-        isr={topic_partition: partition.isr_nodes for topic_partition, partition in partitions.items()},
-        leaders={topic_partition: partition.leader_id for topic_partition, partition in partitions.items()},
+        isr={topic_partition: partition.isr for topic_partition, partition in partitions.items()},
+        leaders={topic_partition: partition.leader for topic_partition, partition in partitions.items()},
     )
     return Reading(view=view, replicas=replicas, brokers=listed, unlisted=unlisted, doubts=doubts)
 
 
-def _is_in_sync(broker: int, partitions: Iterable[MetadataResponsePartition]) -> bool:
-    return any(broker in partition.isr_nodes and has_leader(partition) for partition in partitions)
+def _is_in_sync(broker: int, partitions: Iterable[Partition]) -> bool:
+    return any(broker in partition.isr and partition.has_leader for partition in partitions)
 
 
 async def _lightweight_brokers_in_mixed_cluster(session: Session, brokers: BrokerList) -> list[int]:
@@ -240,7 +243,7 @@ async def require_known_brokers(session: Session, brokers: BrokerList, ids: Sequ
     unknown = {*ids} - brokers.by_id.keys()
     if unknown:
         partitions = await read_partitions(session)
-        unknown -= {broker for partition in partitions.values() for broker in partition.replica_nodes}
+        unknown -= {broker for partition in partitions.values() for broker in partition.replicas}
     if unknown:
         raise Refused(
             f"Broker {broker_names(unknown)} is not listed by the cluster, and holds no replica.",

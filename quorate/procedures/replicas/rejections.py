@@ -49,5 +49,5 @@ def _marked_receivers(
 ) -> frozenset[int]:
     if partition[0] in INTERNAL_TOPICS and len(replicas) > len(reading.view.receivers):
         return frozenset()
-    present = reading.replicas.partitions[partition].replica_nodes
+    present = reading.replicas.partitions[partition].replicas
     return reading.view.no_replicas.intersection(replicas).difference(present)

@@ -9,7 +9,7 @@ import attrs
 import trio
 
 from quorate.admin.client.brokers import read_brokers
-from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.procedures.replicas.disks import read_disks
@@ -46,7 +46,7 @@ async def read_remaining_replicas(session: Session, drained: Collection[int]) ->
         if status.may_be_running:
             unconfirmed[id] = f"it is {status.value}"
     on_disk = sorted({partition for log_dirs in disks.values() for partition in log_dirs.sizes})
-    visible = await read_partitions(session) if on_disk else {}
+    visible = await ClusterReader(session).partitions() if on_disk else {}
     return RemainingReplicas(
         held=on_disk,
         hidden=[partition for partition in on_disk if partition not in visible],

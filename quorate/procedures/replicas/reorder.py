@@ -14,18 +14,19 @@ import attrs
 import trio
 
 from quorate.admin.client.brokers import read_brokers
-from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.cluster_values import Partition
+from quorate.admin.client.reader import read_partitions
+from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.command_errors import TimedOut
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.procedures.replicas.checks import broker_names, partition_names
-from quorate.procedures.replicas.disks import read_disks
+from quorate.procedures.replicas.disks import read_cordons
 from quorate.procedures.replicas.reading import Replicas, read_replicas
-from quorate.procedures.replicas.requests import read_reassignments, reassign
+from quorate.procedures.replicas.requests import reassign
 from quorate.procedures.replicas.unlisted import BrokerStatus, read_unlisted
 
 REASSIGNING: Final = "it is being reassigned"
@@ -68,7 +69,7 @@ async def predict_failures(session: Session, orders: Assignments) -> dict[TopicP
     unlisted = await read_unlisted(session, brokers, (id for order in orders.values() for id in order))
     all_unregistered = {id for id, status in unlisted.items() if status is BrokerStatus.UNREGISTERED}
     short_timeout_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _CORDON_TIMEOUT_MS))
-    disks = await read_disks(short_timeout_session, brokers.running_with_data, with_replicas=False)
+    disks = await read_cordons(short_timeout_session, brokers.running_with_data)
     all_cordoned = {id for id, directories in disks.items() if directories.is_cordoned}
     failures = {}
     for topic_partition, order in orders.items():
@@ -84,8 +85,8 @@ async def predict_failures(session: Session, orders: Assignments) -> dict[TopicP
 async def wait_until_visible(
     session: Session,
     topic_partitions: Collection[TopicPartition],
-    is_visible: Callable[[TopicPartition, MetadataResponsePartition], bool],
-) -> Mapping[TopicPartition, MetadataResponsePartition]:
+    is_visible: Callable[[TopicPartition, Partition], bool],
+) -> Mapping[TopicPartition, Partition]:
     """Waits until Metadata shows an accepted change of these partitions, and returns those that still exist.
 
     Raises:
@@ -125,7 +126,7 @@ def _conflict(current: Replicas, topic_partition: TopicPartition, order: tuple[i
         return "its topic has just been deleted"
     if topic_partition in current.ongoing:
         return REASSIGNING
-    return None if {*current.partitions[topic_partition].replica_nodes} == {*order} else _CHANGED
+    return None if {*current.partitions[topic_partition].replicas} == {*order} else _CHANGED
 
 
 async def _reassign_without_resizing(

@@ -1,8 +1,4 @@
-"""Lists, starts and cancels partition reassignments.
-
-A Kafka broker answers Metadata from its own image, which may lag behind the controller's. It forwards the request
-to list reassignments, so that list is never stale.
-"""
+"""Starts and cancels partition reassignments."""
 
 from collections.abc import Mapping
 from itertools import groupby
@@ -14,23 +10,11 @@ from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import (
     AlterPartitionReassignmentsRequest,
-    ListPartitionReassignmentsRequest,
     OngoingPartitionReassignment,
     ReassignablePartition,
     ReassignableTopic,
 )
 from quorate.procedures.replicas.view import Move
-
-
-async def read_reassignments(session: Session) -> dict[TopicPartition, OngoingPartitionReassignment]:
-    """Returns the reassignments that are in progress."""
-    response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
-    check_response("Could not list the reassignments.", response.error_code, response.error_message)
-    return {
-        (topic.name, partition.partition_index): partition
-        for topic in response.topics
-        for partition in topic.partitions
-    }
 
 
 def is_ongoing(move: Move, ongoing: Mapping[TopicPartition, OngoingPartitionReassignment]) -> bool:

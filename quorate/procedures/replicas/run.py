@@ -17,7 +17,8 @@ import trio
 
 from quorate.admin.client import elections
 from quorate.admin.client.brokers import read_brokers
-from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.reader import read_partitions
+from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import plural
@@ -35,7 +36,7 @@ from quorate.procedures.replicas.reading import (
     read_lag,
     read_sizes,
 )
-from quorate.procedures.replicas.requests import is_ongoing, read_reassignments, reassign
+from quorate.procedures.replicas.requests import is_ongoing, reassign
 from quorate.procedures.replicas.state import MoveState, StateFile
 from quorate.procedures.replicas.throttle import Throttle
 from quorate.procedures.replicas.view import Move
@@ -245,7 +246,7 @@ class Mover:
             different = [
                 move.topic_partition
                 for move in existing
-                if partitions[move.topic_partition].replica_nodes != move.after
+                if partitions[move.topic_partition].replicas != move.after
             ]
             if not different:
                 return existing

@@ -24,6 +24,7 @@ import attrs
 import trio
 
 from quorate.admin.client.configs import describe_request, node_configs_request
+from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.text.shell import quote
@@ -39,7 +40,6 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.network.addresses import Address
-from quorate.procedures.replicas.requests import read_reassignments
 from quorate.procedures.replicas.shared_rates import alter_command, claim_of, claims, needed_by_peers, sharing
 from quorate.procedures.replicas.state import MoveState, OwnRate, OwnReplicas, StateFile
 from quorate.procedures.replicas.view import Move

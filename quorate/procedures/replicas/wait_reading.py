@@ -2,30 +2,26 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
-from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.client.configs import resources_request
 from quorate.admin.client.node_state import (
     BrokerProbe,
     NodeState,
-    listed_registrations,
-    logged_registrations,
-    probe_brokers,
     serving_addresses,
 )
-from quorate.admin.client.partitions import has_leader, topics_request
+from quorate.admin.client.reader import ClusterReader
+from quorate.admin.client.reassignments import Ongoing
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.broker_state import FENCED
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResponse
-from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from quorate.network.addresses import Address
-from quorate.network.cluster_client import NeedsBroker
 from quorate.network.failures import Failure
 from quorate.procedures.replicas.disks import Disks, read_replica_sizes
 from quorate.procedures.replicas.throttle import (
@@ -36,62 +32,22 @@ from quorate.procedures.replicas.throttle import (
     dynamic_rates,
     list_entries,
 )
-from quorate.procedures.replicas.waits import Moving, Wait, copying, logged_move, obstacle
-
-if TYPE_CHECKING:
-    from quorate.metadata.image.image import MetadataImage
+from quorate.procedures.replicas.waits import Wait, copying, obstacle
 
 _RATE_OF_LIST: Final = dict(zip((LEADER_REPLICAS, FOLLOWER_REPLICAS), RATES, strict=True))
 _MOVES_PER_READ: Final = 2_000
 
-Ongoing = Mapping[TopicPartition, OngoingPartitionReassignment]
-
-
-async def read_moves(session: Session, ongoing: Ongoing) -> dict[TopicPartition, Moving]:
-    """Adds the leaders and ISRs to these reassignments. It omits topics that the principal may not describe."""
-    moves = {}
-    for names in in_parts(sorted({topic for topic, _ in ongoing})):
-        for topic in (await session.write(topics_request(names))).topics:
-            for part in topic.partitions:
-                key = topic.name or "", part.partition_index
-                if move := ongoing.get(key):
-                    leader = part.leader_id if has_leader(part) else None
-                    moves[key] = Moving(
-                        leader,
-                        part.isr_nodes,
-                        move.replicas,
-                        move.adding_replicas,
-                        move.removing_replicas,
-                        part.offline_replicas,
-                    )
-    return moves
-
-
-def logged_moves(image: MetadataImage) -> Iterator[tuple[TopicPartition, Moving]]:
-    from quorate.metadata.image.patterns import Trait  # slow to import
-
-    for topic in image.topics if image.topics.table.count(Trait.REASSIGNING) else ():
-        for index in topic.indexes_with(Trait.REASSIGNING):
-            if partition := topic.partition(index):
-                yield (topic.name, index), logged_move(image, partition)
-
 
 async def explain_reassignments(session: Session, ongoing: Ongoing) -> dict[TopicPartition, Wait]:
-    """Returns what these reassignments wait for. A Kafka controller describes no brokers, so its log is read."""
-    try:
-        brokers = listed_registrations(await read_brokers(session))
-        moves = await read_moves(session, ongoing)
-    except NeedsBroker:
-        from quorate.admin.client.live_image import committed_image  # slow to import
-
-        image = await committed_image(session)
-        brokers, moves = logged_registrations(image), dict(logged_moves(image))
+    """Returns what these reassignments wait for."""
+    reader = ClusterReader(session)
+    moves = await reader.moves(ongoing)
     involved = {id for move in moves.values() for id in move.replicas}
-    return await read_waits(session, moves, await probe_brokers(session, brokers, involved))
+    return await read_waits(session, moves, await reader.probe(involved))
 
 
 async def read_waits(
-    session: Session, moves: Mapping[TopicPartition, Moving], probes: Mapping[int, BrokerProbe]
+    session: Session, moves: Mapping[TopicPartition, Partition], probes: Mapping[int, BrokerProbe]
 ) -> dict[TopicPartition, Wait]:
     """Returns what each move waits for. Sizes and throttles are omitted where a broker does not tell them."""
 
@@ -110,7 +66,7 @@ async def read_waits(
 
 
 async def _measure(
-    session: Session, moves: Mapping[TopicPartition, Moving], addresses: dict[int, Address]
+    session: Session, moves: Mapping[TopicPartition, Partition], addresses: dict[int, Address]
 ) -> dict[TopicPartition, Wait]:
     """Reads the replica sizes and throttles for one batch of moves, and returns what each move waits for.
 
@@ -161,7 +117,7 @@ class _Throttles:
         return throttles
 
 
-def _rates(key: TopicPartition, move: Moving, throttles: Mapping[int, _Throttles]) -> Iterator[int | None]:
+def _rates(key: TopicPartition, move: Partition, throttles: Mapping[int, _Throttles]) -> Iterator[int | None]:
     for id in throttles.keys() & {move.leader, *move.awaited}:
         name = LEADER_REPLICAS if id == move.leader else FOLLOWER_REPLICAS
         rates, entries = throttles[id].rates, throttles[id].lists.get((key[0], name), set())
@@ -170,8 +126,8 @@ def _rates(key: TopicPartition, move: Moving, throttles: Mapping[int, _Throttles
             yield int(rate) if rate.isdecimal() else None
 
 
-def _lags(key: TopicPartition, move: Moving, disks: Mapping[int, Disks]) -> list[int] | None:
-    size = disks[move.leader].sizes.get(key) if move.leader is not None and move.leader in disks else None
+def _lags(key: TopicPartition, move: Partition, disks: Mapping[int, Disks]) -> list[int] | None:
+    size = disks[move.leader].sizes.get(key) if move.leader in disks else None
     if size is None or not all(id in disks and disks[id].contents for id in move.awaited):
         return None
     return [max(0, size - disks[id].sizes.get(key, 0)) for id in move.awaited]

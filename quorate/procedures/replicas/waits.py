@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.text.broker_state import FENCED, NOT_REGISTERED
 from quorate.admin.text.wording import node_names, plural
 from quorate.procedures.replicas.progress import duration_text
@@ -12,24 +13,6 @@ from quorate.procedures.replicas.progress import duration_text
 if TYPE_CHECKING:
     from quorate.metadata.image.image import MetadataImage
     from quorate.metadata.image.partition import PartitionRegistration
-
-
-@attrs.frozen
-class Moving:
-    """A partition that is being reassigned."""
-
-    leader: int | None
-    isr: Collection[int]
-    replicas: Collection[int]
-    adding: Collection[int]
-    removing: Collection[int]
-    offline: Collection[int] = ()
-
-    @property
-    def awaited(self) -> list[int]:
-        """The brokers that must catch up: the new replicas, and after them the others that stay."""
-        behind = {*self.replicas} - {*self.removing, *self.isr}
-        return sorted(behind.intersection(self.adding) or behind)
 
 
 @attrs.frozen(kw_only=True)
@@ -43,10 +26,10 @@ class Wait:
     throttle: int | None = None
 
 
-def obstacle(move: Moving, why_stopped: Callable[[int], str | None]) -> Wait | None:
+def obstacle(move: Partition, why_stopped: Callable[[int], str | None]) -> Wait | None:
     """Returns what blocks a move, or None. `why_stopped` says why a broker does not serve, or returns None."""
-    reasons = ["a partition leader"] if move.leader is None else []
-    for broker in move.awaited if move.leader is None else (move.leader, *move.awaited):
+    reasons = [] if move.has_leader else ["a partition leader"]
+    for broker in (move.leader, *move.awaited):
         if broker >= 0 and (why := why_stopped(broker)):
             reasons.append(f"broker {broker} ({why})")
         elif broker in move.offline:
@@ -54,7 +37,7 @@ def obstacle(move: Moving, why_stopped: Callable[[int], str | None]) -> Wait | N
     return Wait(text=" and ".join(reasons), is_stuck=True) if reasons else None
 
 
-def copying(move: Moving, lags: Collection[int] | None, rates: Collection[int | None]) -> Wait:
+def copying(move: Partition, lags: Collection[int] | None, rates: Collection[int | None]) -> Wait:
     """Describes a move that is copying data.
 
     `lags` has the bytes that each awaited broker lacks. `rates` has the throttles that apply, with None for a rate that
@@ -74,26 +57,6 @@ def copying(move: Moving, lags: Collection[int] | None, rates: Collection[int | 
     )
 
 
-def logged_move(image: MetadataImage, partition: PartitionRegistration) -> Moving:
-    leader = partition.leader if partition.leader >= 0 else None
-    return Moving(
-        leader,
-        partition.isr,
-        partition.replicas,
-        partition.adding_replicas,
-        partition.removing_replicas,
-        on_offline_disks(image, partition),
-    )
-
-
-def on_offline_disks(image: MetadataImage, partition: PartitionRegistration) -> list[int]:
-    return [
-        id
-        for id, directory in zip(partition.replicas, partition.directories, strict=True)
-        if (broker := image.cluster.broker(id)) and not broker.has_online_directory(directory)
-    ]
-
-
 def logged_wait(image: MetadataImage, partition: PartitionRegistration) -> Wait:
     """Returns what a move waits for, as far as the metadata log shows it without asking any broker."""
 
@@ -101,5 +64,7 @@ def logged_wait(image: MetadataImage, partition: PartitionRegistration) -> Wait:
         broker = image.cluster.broker(id)
         return NOT_REGISTERED if broker is None else FENCED if broker.fenced else None
 
-    move = logged_move(image, partition)
+    from quorate.admin.client.logged_values import logged_partition  # slow to import
+
+    move = logged_partition(image, "", 0, partition)
     return obstacle(move, why_stopped) or copying(move, None, ())

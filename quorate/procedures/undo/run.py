@@ -7,6 +7,7 @@ from typing import Any, Final
 from quorate.admin.client.config_impact import broker_addresses, broker_layers
 from quorate.admin.client.config_losses import Values, inherited
 from quorate.admin.client.min_isr import MIN_ISR
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.metadata.acls.conversion import convert_acl
@@ -22,7 +23,6 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
-from quorate.network.addresses import Address
 from quorate.procedures.undo.acl_order import AclStep
 from quorate.procedures.undo.plan import QuotaStep, Step, TopicStep
 
@@ -33,18 +33,9 @@ Send = Callable[[Any], Awaitable[Any]]
 
 
 async def read_defaults(session: Session, image: MetadataImage) -> list[Values]:
-    """Returns the distinct values that topics inherit on the brokers, and none for a broker that does not tell.
-
-    A Kafka controller lists no brokers, so those are asked at the address that they registered.
-    """
-    brokers = {str(broker.id): broker for broker in image.cluster.brokers.values()}
-    registered = {
-        id: Address(listener.host, listener.port)
-        for id, broker in brokers.items()
-        for listener in broker.listeners[:1]
-        if not broker.fenced
-    }
-    layers = await broker_layers(session, {**registered, **await broker_addresses(session)}, MIN_ISR)
+    """Returns the distinct values that topics inherit on the brokers, and none for a broker that does not tell."""
+    brokers = [str(id) for id in image.cluster.brokers]
+    layers = await broker_layers(session, await broker_addresses(ClusterReader(session)), MIN_ISR)
     values = [inherited(layers[id], (*LOSSES, MIN_ISR)) if id in layers else {} for id in sorted(brokers)]
     return [defaults for at, defaults in enumerate(values) if defaults not in values[:at]]
 

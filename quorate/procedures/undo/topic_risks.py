@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Iterator, Sequence
 
-from quorate.admin.client.config_losses import Values, losses
+from quorate.admin.client.config_losses import Values, losses, removal_losses
 from quorate.admin.client.min_isr import MIN_ISR
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import is_sensitive
-from quorate.metadata.configs.losses import LOSSES, TIERED, keeps_messages, known_value
+from quorate.metadata.configs.losses import LOSSES, TIERED, UNCLEAN_ELECTION, keeps_messages, known_value
 
 
 def topic_risks(
@@ -31,6 +31,8 @@ def topic_risks(
             yield from (_unknown(key, "discard messages", inherited) for key in doubtful)
         elif doubtful:
             yield from losses(before, after)
+        if UNCLEAN_ELECTION in changed:
+            yield from removal_losses(current, earlier, inherited)
         if MIN_ISR in changed:
             old, new = known_value(MIN_ISR, before.get(MIN_ISR)), known_value(MIN_ISR, after.get(MIN_ISR))
             if old is None or new is None:

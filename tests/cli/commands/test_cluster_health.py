@@ -7,18 +7,18 @@ from types import SimpleNamespace
 import attrs
 import pytest
 
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.client.min_isr import BrokerDefaults, Setting
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import Session
-from quorate.admin.client.topic_health import Condition, Degraded, TopicHealth, TopicScan
 from quorate.cli.commands.cluster import report
-from quorate.cli.commands.cluster.causes import Diagnosis
-from quorate.cli.commands.cluster.survey import Survey
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.protocol.cluster import (
     DescribeClusterRequest,
     MetadataResponsePartition,
@@ -27,7 +27,11 @@ from quorate.metadata.protocol.cluster import (
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
 from quorate.network.cluster_client import ClusterView
 from quorate.network.failures import Failure, FailureKind
-from quorate.procedures.replicas.waits import Moving
+from quorate.procedures.health.causes import Diagnosis
+from quorate.procedures.health.findings import Survey
+from quorate.procedures.health.problems import problems_of
+from quorate.procedures.health.topic_health import Condition, TopicHealth
+from quorate.procedures.health.topic_scan import scan_health
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.cli.command import dev_cluster
 
@@ -66,16 +70,26 @@ def test_what_is_hidden_from_the_principal_is_not_called_healthy(ask):
     assert ask("topics describe --under-min-isr-partitions") == (0, {"topics": []})
 
 
+@attrs.define
 class _Node:
     """The session of a principal that may only describe one under-replicated topic."""
 
-    timeout_ms = 1
+    is_controller: bool
+    timeout_ms: int = 1
+    probe_ms: int = 1
 
-    def __init__(self, is_controller):
-        self.client, self.is_controller = self, is_controller
+    @property
+    def client(self):
+        return self
 
     async def call_controller(self, request, timeout_ms):
-        return SimpleNamespace(topics=())
+        return SimpleNamespace(topics=(), error_code=ErrorCode.cluster_authorization_failed)
+
+    async def call_any(self, request, timeout_ms):
+        return await self.read(request)
+
+    async def call_each(self, nodes, request_for):
+        return {}
 
     async def brokers(self):
         return SimpleNamespace(error_code=ErrorCode.cluster_authorization_failed, error_message=None), True
@@ -85,15 +99,22 @@ class _Node:
             return SimpleNamespace(replica_id=1 if self.is_controller else -1)
         denied = DescribeClusterRequest if self.is_controller else DescribeTopicPartitionsRequest
         assert not isinstance(request, denied), "the authorizer would log a denial"
+        if isinstance(request, DescribeAclsRequest):
+            assert self.is_controller, "the authorizer would log a denial"
+            return SimpleNamespace(error_code=ErrorCode.cluster_authorization_failed)
+        if isinstance(request, DescribeTopicPartitionsRequest):
+            return DescribeTopicPartitionsResponse(topics=())
         part = MetadataResponsePartition(partition_index=0, leader_id=1, replica_nodes=(1, 2), isr_nodes=(1,))
         topics = (MetadataResponseTopic(name="t", partitions=(part,)),)
-        return SimpleNamespace(topics=topics, next_cursor=None, results=(), cluster_authorized_operations=0)
+        return SimpleNamespace(
+            topics=topics, brokers=(), controller_id=1, results=(), cluster_authorized_operations=0
+        )
 
 
 @pytest.mark.parametrize("is_controller", [False, True])
 async def test_degraded_topics_are_listed_without_permissions_on_the_cluster(is_controller):
     topics = []
-    await TopicScan(_Node(is_controller)).run(topics.append)
+    await scan_health(ClusterReader(_Node(is_controller)), topics.append)
     assert [(topic.counts, topic.lacks_min_isr) for topic in topics] == [
         ({Condition.UNDER_REPLICATED: 1}, True)
     ]
@@ -163,10 +184,10 @@ _HIDDEN = _probe(NodeState.UNREACHABLE, FailureKind.REFUSED)
 )
 def test_a_degraded_partition_is_a_consequence_of_one_cause(probes, failed_disks, has_leader, expected):
     diagnosis, topic = Diagnosis(probes, failed_disks), TopicHealth(name="t", id=uuid.UUID(int=1))
-    topic.add(Degraded(has_leader, (1, 2), (1,), (), 2, leader=1))
+    topic.add(Partition("t", 0, 1 if has_leader else -1, (1, 2), (1,)), 2)
     diagnosis.add_topic(topic)
 
-    (problem,) = report.problems_of(Survey(diagnosis=diagnosis))
+    (problem,) = problems_of(Survey(diagnosis=diagnosis))
 
     assert problem.text.startswith(expected)
     assert "1 partition is below min ISR, in topic t." in problem.details
@@ -185,42 +206,42 @@ def test_a_degraded_partition_is_a_consequence_of_one_cause(probes, failed_disks
     ],
 )
 def test_a_missing_broker_is_a_problem(survey, expected):
-    assert [problem.text for problem in report.problems_of(survey)] == expected
+    assert [problem.text for problem in problems_of(survey)] == expected
 
 
 def test_rejected_credentials_are_no_reason_to_restart_a_broker():
     probe = _probe(NodeState.UNREACHABLE, FailureKind.AUTHENTICATION_FAILED)
     screen = " ".join(report.lines(Survey(diagnosis=Diagnosis({1: probe}, {})), []))
-    assert "--command-config" in screen
+    assert "--broker-command-config" in screen
     assert "restart" not in screen
 
 
 def test_the_remedy_for_a_stuck_move_deletes_nothing():
     diagnosis = Diagnosis({1: _UP, 2: _DEAD}, {})
-    diagnosis.add_move("t", Moving(leader=1, isr=(1,), replicas=(2, 1), adding=(2,), removing=(1,)))
-    (problem,) = report.problems_of(Survey(diagnosis=diagnosis))
-    assert "reassign cancel --topic t --dry-run`" in problem.remedy
+    diagnosis.add_move(Partition("t", 0, leader=1, isr=(1,), replicas=(2, 1), adding=(2,), removing=(1,)))
+    (problem,) = problems_of(Survey(diagnosis=diagnosis))
+    assert "reassign cancel --topic=t --dry-run`" in problem.remedy
 
 
 def test_an_unreachable_broker_makes_the_check_incomplete():
     survey = Survey(diagnosis=Diagnosis({1: _UP, 2: _HIDDEN}, {}))
-    document = report.document(survey, report.problems_of(survey))
+    document = report.document(survey, problems_of(survey))
     assert (document["healthy"], document["problems"], len(document["not_checked"])) == (False, [], 1)
 
 
 @pytest.mark.parametrize(
-    ("partition", "expected"),
+    ("partition", "min_isr", "expected"),
     [
-        (Degraded(False, (1,), (1,), (), None), "leaderless under_min_isr"),
-        (Degraded(True, (1, 2, 3), (1,), (), 2), "under_min_isr under_replicated"),
-        (Degraded(True, (1, 2, 3), (1, 2), (), 2), "under_replicated"),
-        (Degraded(True, (1, 2, 3), (1, 2), (3,), 2), ""),
-        (Degraded(True, (1, 2, 3), (1, 2), (3,), None), "unknown"),
+        (Partition("t", 0, -1, (1,), (1,), adding=()), None, "leaderless under_min_isr"),
+        (Partition("t", 0, 1, (1, 2, 3), (1,), adding=()), 2, "under_min_isr under_replicated"),
+        (Partition("t", 0, 1, (1, 2, 3), (1, 2), adding=()), 2, "under_replicated"),
+        (Partition("t", 0, 1, (1, 2, 3), (1, 2), adding=(3,)), 2, ""),
+        (Partition("t", 0, 1, (1, 2, 3), (1, 2), adding=(3,)), None, "unknown"),
     ],
 )
-def test_the_conditions_of_a_partition(partition, expected):
+def test_the_conditions_of_a_partition(partition, min_isr, expected):
     topic = TopicHealth(name="t", id=uuid.UUID(int=1))
-    topic.add(partition)
+    topic.add(partition, min_isr)
     assert [condition.key for condition in topic.counts] + [
         "unknown"
     ] * topic.lacks_min_isr == expected.split()
@@ -243,7 +264,7 @@ def test_the_report_of_large_damage_is_short():
     diagnosis = Diagnosis(dict.fromkeys(range(1_001), _DEAD), {})
     for number in range(1_000):
         topic = TopicHealth(name=f"{number:0249}", id=uuid.UUID(int=number), partitions=1)
-        topic.add(Degraded(has_leader=False, replicas=(number, number + 1), isr=(), adding=(), min_isr=None))
+        topic.add(Partition(topic.name, 0, -1, (number, number + 1), ()), None)
         diagnosis.add_topic(topic)
     remarks = ("a voter does not respond",) * 100
     quorum = QuorumView(
@@ -251,7 +272,7 @@ def test_the_report_of_large_damage_is_short():
     )
     survey = Survey("c", quorum, diagnosis=diagnosis, moves=1_000)
 
-    screen = "\n".join(report.lines(survey, report.problems_of(survey))).splitlines()
+    screen = "\n".join(report.lines(survey, problems_of(survey))).splitlines()
 
     assert sum(max(1, math.ceil(len(line) / 80)) for line in screen) <= 32
     assert all(f"  - 1,000 partitions are {condition}, in 1,000 topics." in screen for condition in Condition)
@@ -261,8 +282,13 @@ def test_the_report_of_large_damage_is_short():
 def test_a_broker_problem_does_not_hide_the_warnings_that_may_explain_it(monkeypatch, quorum_problems):
     monkeypatch.setattr(report, "_summaries", lambda survey: {})
     quorum = SimpleNamespace(
-        warnings=["This quorum is new"], problems=lambda: quorum_problems, remedy=None, voter_notes=list
+        warnings=["This quorum is new"],
+        certain_problems=lambda: quorum_problems,
+        remedy=None,
+        voter_notes=list,
+        unreachable_problems=list,
+        unreachable_voters=(),
     )
     survey = Survey(quorum=quorum, diagnosis=Diagnosis({}, {}))
 
-    assert "Warning: This quorum is new" in report.lines(survey, report.problems_of(survey))
+    assert "Warning: This quorum is new" in report.lines(survey, problems_of(survey))

@@ -7,10 +7,7 @@ import pytest
 
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.quorum_health import QuorumView
-from quorate.cli.commands.cluster import report
-from quorate.cli.commands.cluster.causes import Diagnosis
-from quorate.cli.commands.cluster.risks import add_risks
-from quorate.cli.commands.cluster.survey import Survey
+from quorate.admin.client.reader import ClusterReader
 from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.credentials import (
@@ -22,6 +19,10 @@ from quorate.metadata.protocol.credentials import (
 from quorate.metadata.records.features import ELR_VERSION
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure, FailureKind
+from quorate.procedures.health.causes import Diagnosis
+from quorate.procedures.health.findings import Survey
+from quorate.procedures.health.problems import problems_of
+from quorate.procedures.health.risks import add_risks
 from tests.cli.command import dev_cluster
 from tests.rigs.waiting import wait_until
 
@@ -84,7 +85,7 @@ async def test_without_the_metadata_the_brokers_are_compared(autojump_clock, res
     quorum = QuorumView(cluster_id="c", leader_id=9, leader_epoch=1, high_watermark=1, replicas=())
     survey = Survey(quorum=quorum, diagnosis=Diagnosis({1: probe, 2: probe}, {}), moves=1)
 
-    await add_risks(SimpleNamespace(call_each=call_each, security=None), survey)
+    await add_risks(ClusterReader(SimpleNamespace(call_each=call_each, broker_security=None)), survey)
 
     assert (survey.lost_users, survey.is_complete) == (lost, is_complete)
-    assert [problem.kind for problem in report.problems_of(survey)] == ["users"] * bool(lost)
+    assert [problem.kind for problem in problems_of(survey)] == ["users"] * bool(lost)

@@ -3,8 +3,9 @@
 import attrs
 import pytest
 
-from quorate.admin.client.adding_replicas import adding_replicas
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.client.early_fencing import states_by_broker
+from quorate.admin.client.reassignments import reassignments_in, with_move
 from quorate.controller.engine.early_fencing.detector import MAX_ATTEMPTS, MAX_PROBES
 from quorate.controller.engine.early_fencing.isr_check import IsrCheck
 from quorate.controller.engine.early_fencing.proof import MAX_PORTS
@@ -14,7 +15,6 @@ from quorate.controller.engine.requests import OwnOperation, PendingRequest
 from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.table import PAGE_ROWS, Page
-from quorate.metadata.protocol.cluster import MetadataResponsePartition, MetadataResponseTopic
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.metadata.records import MigrationState, RecoveryStateRecord, ZkMigrationStateRecord
 from quorate.server.queries.reassignments import partition_reassignments_response
@@ -495,11 +495,10 @@ def test_an_isr_does_not_lack_a_replica_that_is_being_added(replicas, target, is
     cluster.set_isr("u", isr)
     controller = cluster.node.controller
     moves = partition_reassignments_response(controller.newest_image, ListPartitionReassignmentsRequest())
-    partition = MetadataResponsePartition(
-        partition_index=0, leader_id=isr[0], replica_nodes=tuple({*replicas, *target}), isr_nodes=isr
+    partition = with_move(
+        Partition("u", 0, isr[0], tuple({*replicas, *target}), isr), reassignments_in(moves)
     )
-    topic = MetadataResponseTopic(name="u", partitions=(partition,))
-    shown = states_by_broker(controller.early_fencing(), [topic], adding_replicas(moves))
+    shown = states_by_broker(controller.early_fencing(), [partition])
 
     cluster.kill(1)
     cluster.run()

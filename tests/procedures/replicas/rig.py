@@ -14,7 +14,7 @@ from quorate.controller.handlers.table import HANDLERS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.protocol import cluster, configs, log_dirs, offsets, raft, topics
+from quorate.metadata.protocol import acls, cluster, configs, log_dirs, offsets, raft, topics
 from quorate.metadata.records import ConfigRecord, PartitionChangeRecord
 from quorate.network.addresses import Address
 from quorate.procedures.replicas.goals import Drain, Goal
@@ -152,16 +152,21 @@ class LaggingCluster:
         self.warnings += warnings
 
     async def call_at(self, address: Address, request: Any, _timeout_ms: int) -> Any:
+        if isinstance(request, cluster.MetadataRequest):
+            return await self.write(request)
         assert [resource.resource_name for resource in request.resources] == [str(address.port)]
         assert not self.state.broker(address.port).fenced
         return await self.write(request)
+
+    async def call_any(self, request: Any, _timeout_ms: int) -> Any:
+        return await self.read(request)
 
     async def write(self, request: Any) -> Any:
         if request is API_VERSIONS:
             level = SimpleNamespace(
                 name="metadata.version", max_version_level=self.state.image.features.metadata_version
             )
-            return SimpleNamespace(finalized_features=[level])
+            return SimpleNamespace(finalized_features=[level], replica_id=-1)
         if isinstance(request, cluster.DescribeClusterRequest):
             return await self.read(request)
         self.requests += 1
@@ -196,7 +201,11 @@ class LaggingCluster:
     async def read(self, request: Any) -> Any:
         if isinstance(request, topics.DescribeTopicPartitionsRequest):
             return _described_partitions(self.state.image, request)
-        if isinstance(request, configs.DescribeConfigsRequest):
+        if isinstance(request, cluster.MetadataRequest):
+            return _metadata(self.state.image, request, self.hidden_topics, self.unlisted)
+        if isinstance(request, acls.DescribeAclsRequest):
+            return acls.DescribeAclsResponse(error_code=ErrorCode.security_disabled)
+        if request is API_VERSIONS or isinstance(request, configs.DescribeConfigsRequest):
             return await self.write(request)
         if request.include_cluster_authorized_operations:
             return cluster.DescribeClusterResponse(

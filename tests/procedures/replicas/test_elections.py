@@ -5,9 +5,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from quorate.admin.client.broker_wait import Observation
-from quorate.admin.client.impact import election_impact
-from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.impact_reading import election_impact
+from quorate.admin.client.reader import read_partitions
 from quorate.cli.commands.brokers.wait import return_leaderships
 from quorate.cli.commands.partitions import longest_log
 from quorate.cli.commands.partitions.longest_log import elect_longest_logs
@@ -20,6 +19,7 @@ from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.records import FeatureLevelRecord, RemoveTopicRecord
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
+from quorate.procedures.health.broker_wait import Observation
 from quorate.procedures.replicas.goals import Drain
 from quorate.procedures.replicas.log_comparison import compare_logs
 from quorate.procedures.replicas.requests import reassign
@@ -211,7 +211,7 @@ async def test_nobody_is_elected_without_any_answer(cluster):
     with pytest.raises(Refused, match="no replica has reported") as refusal:
         await elect(cluster, allows_uncertain=True)
     assert cluster.state.partition("a").leader == -1
-    assert "--command-config" in str(refusal.value.remedy)
+    assert "--broker-command-config" in str(refusal.value.remedy)
 
 
 async def test_an_unknown_partition_is_explained(cluster):

@@ -302,6 +302,6 @@ async def test_a_dry_run_names_the_rights_that_the_run_would_lack(
     cluster: LaggingCluster, granted: Operation, lacking: str
 ) -> None:
     cluster.state.add_topic("a", [1], [2], [3])
-    cluster.cluster_operations = 1 << granted
+    cluster.cluster_operations = 1 << granted | 1 << Operation.DESCRIBE | 1 << Operation.DESCRIBE_CONFIGS
     await drain_command(cluster, 1, dry_run=True)
     assert cluster.warnings == [f"this principal cannot run the plan: it lacks {lacking}"]

@@ -2,18 +2,18 @@
 
 from types import SimpleNamespace
 
-import attrs
 import pytest
 
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.network.addresses import Address
 from quorate.procedures.replicas import wait_reading
 from quorate.procedures.replicas.disks import Disks
 from quorate.procedures.replicas.throttle import FOLLOWER_REPLICAS, RATES
-from quorate.procedures.replicas.waits import Moving, obstacle
+from quorate.procedures.replicas.waits import obstacle
 
-_MOVE = Moving(leader=1, isr=(1,), replicas=(2, 1, 3), adding=(2,), removing=(1,))
+_MOVE = Partition("t", 0, leader=1, isr=(1,), replicas=(2, 1, 3), adding=(2,), removing=(1,))
 
 
 @pytest.mark.parametrize(
@@ -22,12 +22,12 @@ _MOVE = Moving(leader=1, isr=(1,), replicas=(2, 1, 3), adding=(2,), removing=(1,
         ({}, 2, "broker 2 (down)"),
         ({}, 3, None),
         ({"isr": (1, 2)}, 3, "broker 3 (down)"),
-        ({"leader": None}, 1, "a partition leader"),
+        ({"leader": -1}, 1, "a partition leader"),
         ({"offline": (2,)}, None, "broker 2 (offline log directory)"),
     ],
 )
 def test_a_move_is_stuck_only_without_a_broker_that_it_needs(changes, down, expected):
-    wait = obstacle(attrs.evolve(_MOVE, **changes), {down: "down"}.get)
+    wait = obstacle(_MOVE._replace(**changes), {down: "down"}.get)
     assert (wait and wait.text) == expected
 
 

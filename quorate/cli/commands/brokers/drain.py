@@ -10,8 +10,8 @@ import typer
 
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.guardrails import enforcement_warnings
-from quorate.admin.client.impact import hidden_topic_warnings
 from quorate.admin.client.marks import read_marks
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
@@ -209,11 +209,11 @@ async def _show_result(command: MoveCommand, state: MoveState, completed: Plan) 
             remedy=_KEEP_RUNNING,
         )
     if remains.unconfirmed:
-        if await hidden_topic_warnings(command.session):
+        if gap := await ClusterReader(command.session).look_for_hidden_topics():
             command.show_moved("incomplete", state, completed, f"No visible replica is left on {brokers}.")
             raise Refused(
                 "The broker may not be empty.",
-                why="it could not confirm that, and this principal may not describe all topics",
+                why=f"it could not confirm that, and {gap.text}",
                 remedy=f"{_KEEP_RUNNING} as a principal that has DESCRIBE on all topics",
             )
         command.show_moved("drained", state, completed, f"No replica was found on {brokers}.")

@@ -10,13 +10,14 @@ from typing import Annotated, Any, Final
 import attrs
 import typer
 
-from quorate.admin.client import early_fencing, impact
-from quorate.admin.client.adding_replicas import try_read_adding_replicas
+from quorate.admin.client import early_fencing, impact_reading
 from quorate.admin.client.authorized_operations import is_allowed_on_cluster
-from quorate.admin.client.brokers import UNFENCED_BROKERS, BrokerList, read_brokers
+from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.cluster_values import partitions_of
 from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.marks import read_marks
-from quorate.admin.client.partitions import ALL_TOPICS
+from quorate.admin.client.reader import ClusterReader, NoSource, read_topics
+from quorate.admin.client.reassignments import try_read_reassignments, with_move
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing
 from quorate.admin.text.broker_state import broker_state
@@ -35,9 +36,9 @@ from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import DescribeClusterBroker
 from quorate.network.addresses import Address
-from quorate.network.cluster_client import NeedsBroker, NoResponse
+from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import Failure
-from quorate.procedures.replicas.disks import has_cordons, lift_cordon, read_disks, uncordon_hint
+from quorate.procedures.replicas.disks import has_cordons, lift_cordon, read_cordons, uncordon_hint
 from quorate.server.observations import DELAYED_SHUTDOWNS, EARLY_FENCING, REFUSED_BROKERS, SHARED_NODE_IDS
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 
@@ -83,15 +84,14 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     listed = await _registered(session)
     registered = listed.by_id
     cordoned = await _cordoned(session, listed)
-    metadata = await session.read(ALL_TOPICS)
-    partitions = [partition for topic in metadata.topics for partition in topic.partitions]
-    leads = Counter(partition.leader_id for partition in partitions)
-    holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
+    partitions = partitions_of(await read_topics(session, may_lag=True)).values()
+    leads = Counter(partition.leader for partition in partitions)
+    holds = Counter(broker for partition in partitions for broker in partition.replicas)
     observed = await _controller_reports(session)
     problems = _problems(observed)
     reported = EARLY_FENCING.read(observed)
-    adding = await try_read_adding_replicas(session) if reported else {}
-    fencing = early_fencing.states_by_broker(reported, metadata.topics, adding)
+    ongoing = (await try_read_reassignments(session) if reported else None) or {}
+    fencing = early_fencing.states_by_broker(reported, (with_move(part, ongoing) for part in partitions))
     shown = sorted(registered) if requested is None else requested
     marks = await _marks(session, shown)
     documents: list[dict[str, Any]] = []
@@ -149,14 +149,12 @@ async def unregister_broker(
 
     Stop the broker first: a running broker registers again.
     """
-    with contextlib.suppress(NeedsBroker):
-        unfenced = await session.read(UNFENCED_BROKERS)  # every release supports this
-        session.printer.warn(
-            f"broker {id} is running and will register again: stop it, then repeat this command"
-            for broker in unfenced.brokers
-            if broker.broker_id == id
-        )
-    await show_impact(session, partial(impact.unregistration_impact, session, id), dry_run=dry_run)
+    with contextlib.suppress(NoSource):  # reading the impact fails too, and says so
+        if id in await ClusterReader(session).unfenced_addresses():
+            session.printer.warn(
+                [f"broker {id} is running and will register again: stop it, then repeat this command"]
+            )
+    await show_impact(session, partial(impact_reading.unregistration_impact, session, id), dry_run=dry_run)
     # The cordon would outlive the registration, and could then not be lifted until the id is used again.
     if await has_cordons(session) and await is_allowed_on_cluster(session.read, Operation.ALTER):
         why = await lift_cordon(session, id, validate_only=dry_run)
@@ -190,7 +188,7 @@ async def _has_quorum(session: CommandSession) -> bool:
 async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
     """Returns the brokers that report being cordoned within the probe timeout."""
     probe_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
-    disks = await read_disks(probe_session, brokers.running_with_data, with_replicas=False)
+    disks = await read_cordons(probe_session, brokers.running_with_data)
     return {id for id, report in disks.items() if report.is_cordoned}
 
 

@@ -1,13 +1,15 @@
 """`quorate cluster`: checks a cluster's health and which nodes may stop, and prints its id."""
 
 from quorate.admin.client.quorum_view import check_reachable
+from quorate.admin.client.reader import ClusterReader
 from quorate.cli.commands.cluster import report
 from quorate.cli.commands.cluster.ok_to_stop import ok_to_stop
-from quorate.cli.commands.cluster.risks import add_risks
-from quorate.cli.commands.cluster.survey import survey_cluster
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import Refused, Unhealthy
+from quorate.procedures.health.problems import problems_of, unreachable_nodes
+from quorate.procedures.health.risks import add_risks
+from quorate.procedures.health.survey import survey_cluster
 
 app = command_group("Check the cluster's health, or whether nodes may stop.")
 app.command("ok-to-stop")(ok_to_stop)
@@ -31,20 +33,23 @@ async def health(session: CommandSession) -> None:
     """Shows whether anything is wrong with the cluster.
 
     Checks the voters, the brokers with their disks and SCRAM users, the partitions and the running moves. Each problem
-    is a cause, with its consequences and a remedy. A running broker that this host cannot reach makes the check
-    incomplete. Warnings do not change the exit code.
+    is a cause, with its consequences and a remedy. If it finds none, but lacks a fact that could show one, it cannot
+    tell: a running node may be out of this host's reach, or an ACL may hide a topic. Warnings do not change the exit
+    code.
 
-    Exit code 10 if there is a problem, 1 if none was found but a check was incomplete, and 3 if no node responds.
+    Exit code 10 if there is a problem, 1 if it cannot tell, and 3 if no node responds.
     """
-    survey = await survey_cluster(session)
+    reader = ClusterReader(session)
+    survey = await survey_cluster(reader)
     if survey.quorum is not None:
         check_reachable(survey.quorum)
-    await add_risks(session, survey)
-    problems = report.problems_of(survey)
+    await add_risks(reader, survey)
+    problems = problems_of(survey)
     session.printer.show(report.document(survey, problems), *report.lines(survey, problems))
     if problems:
         raise Unhealthy("The cluster is not healthy.")
     if not survey.is_complete:
-        is_unreachable = survey.diagnosis and survey.diagnosis.unreachable
-        why = "a broker is unreachable from this host" if is_unreachable else "a check was incomplete"
-        raise Refused(f"The cluster's health is unknown, because {why}.")
+        facts = dict.fromkeys([*survey.unchecked, *(node.kind for node in unreachable_nodes(survey))])
+        raise Refused(
+            "Cannot tell whether the cluster is healthy.", why=f"not all {', '.join(facts)} could be checked"
+        )

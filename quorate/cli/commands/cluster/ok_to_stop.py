@@ -6,15 +6,16 @@ from typing import Annotated
 import trio
 import typer
 
-from quorate.admin.client.broker_wait import DEFAULT_WAIT_S, POLL_S
-from quorate.admin.client.stop_rules import Obstacle
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.text import parsing
 from quorate.admin.text.wording import node_names
-from quorate.cli.commands.cluster.stop_survey import Stop, survey_stop
+from quorate.admin.timeouts import DEFAULT_WAIT_S, POLL_S
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
 from quorate.metadata.explained import ErrorKind, ExplainedError
+from quorate.procedures.health.stop_rules import Obstacle, Stop
+from quorate.procedures.health.stop_survey import survey_stop
 
 
 @cluster_command
@@ -31,7 +32,10 @@ async def ok_to_stop(
     ] = None,
     accept_outage: Annotated[
         list[str] | None,
-        typer.Option(metavar="TOPIC", help="Let this topic become unavailable; comma-separated or repeated."),
+        typer.Option(
+            metavar="TOPIC",
+            help="Let this topic become unavailable; comma-separated or repeated. PREFIX* waives a prefixed ACL.",
+        ),
     ] = None,
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait for a yes, up to --timeout or one hour, if waiting can help.")
@@ -43,7 +47,8 @@ async def ok_to_stop(
     must stay in sync, with one that is not known to lock the brokers out. A node in combined mode counts in both roles.
     The answer holds for this moment and reserves nothing, so let only one person or script stop nodes.
 
-    It judges only what the stop makes worse, so a node that is already down may stop.
+    It judges only what the stop makes worse, so a node that is already down may stop. It cannot tell if the answer
+    depends on a node that this host cannot reach, or on a topic that an ACL may hide.
 
     Exit code 0 for yes, 10 for no, and 1 if it cannot tell. If --wait times out, the last answer counts.
     """
@@ -56,20 +61,32 @@ async def ok_to_stop(
     if not (named.brokers or named.controllers or named.racks):
         raise WrongUsage("No node given.", remedy="add --broker ID, --controller ID or --rack NAME")
     deadline = trio.current_time() + (session.given_timeout_s or DEFAULT_WAIT_S)
-    reported = ""
+    reader = ClusterReader(session)
+    last_report, named_topics = "", set[str]()
     while True:
-        stop, obstacles = await _look(session, named)
+        stop, obstacles = await _look(reader, named)
         is_final = not obstacles or any(obstacle.is_lasting for obstacle in obstacles)
         if is_final or not wait or trio.current_time() >= deadline:
             return _answer(session, stop, obstacles)
-        if reported != (reported := "; ".join(obstacle.text for obstacle in obstacles)):
-            announce(f"Waiting: {reported}.")
+        report = "; ".join(obstacle.text for obstacle in obstacles)
+        if report != last_report:
+            announce(f"Waiting: {report}.")
+            last_report = report
+        topics = _blocking_topics(obstacles)
+        if not topics <= named_topics:  # the list can be long, so it is not repeated while it shrinks
+            announce(f"Blocking topics: {','.join(sorted(topics))}")
+            named_topics |= topics
         await trio.sleep(POLL_S)
 
 
-async def _look(session: CommandSession, stop: Stop) -> tuple[Stop, list[Obstacle]]:
+def _blocking_topics(obstacles: Sequence[Obstacle]) -> set[str]:
+    return {topic for obstacle in obstacles for topic in obstacle.topics}
+
+
+async def _look(reader: ClusterReader, stop: Stop) -> tuple[Stop, list[Obstacle]]:
+    reader.refresh()
     try:
-        return await survey_stop(session, stop)
+        return await survey_stop(reader, stop)
     except ExplainedError as error:
         if error.kind is not ErrorKind.NO_ANSWER:
             raise
@@ -94,7 +111,10 @@ def _answer(session: CommandSession, stop: Stop, obstacles: Sequence[Obstacle]) 
         session.printer.show(document, f"It is safe to stop {nodes} now.")
         return
     session.printer.show(document)
-    why = "\n".join(obstacle.text for obstacle in obstacles)
+    reasons = [obstacle.text for obstacle in obstacles]
+    if topics := _blocking_topics(obstacles):
+        reasons.append(f"blocking topics: {','.join(sorted(topics))}")
+    why = "\n".join(reasons)
     remedy = "\n".join(dict.fromkeys(obstacle.remedy for obstacle in obstacles))
     if is_refused:
         raise Unhealthy(f"It is not safe to stop {nodes}.", why=why, remedy=remedy)

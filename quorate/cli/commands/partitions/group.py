@@ -17,11 +17,15 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from quorate.admin.client import elections, impact
+from quorate.admin.client import elections, impact_reading
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.client.guardrails import require_replication_floor
-from quorate.admin.client.partitions import require_topics
+from quorate.admin.client.impact import Impact
+from quorate.admin.client.reader import NoSource
+from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
+from quorate.admin.client.topic_checks import require_topics
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import (
     Assignments,
@@ -44,8 +48,7 @@ from quorate.cli.terminal.options import YesOption, command_group
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
-from quorate.network.cluster_client import NeedsBroker, NoResponse
+from quorate.network.cluster_client import NoResponse
 from quorate.procedures.replicas import requests
 from quorate.procedures.replicas.cancellation import cancellation_impact
 from quorate.procedures.replicas.checks import grouped_reasons, lag_warnings, partition_names
@@ -256,7 +259,7 @@ async def _start(
             for move in moves
             if move.before != move.after or move.topic_partition in reading.replicas.ongoing
         ]
-        show_dry_run(session.printer, impact.Impact(targets=targets, warnings=warnings))
+        show_dry_run(session.printer, Impact(targets=targets, warnings=warnings))
         return
     session.printer.warn(warnings)
     outcomes = await _alter(session, requested, may_resize=may_resize)
@@ -339,9 +342,7 @@ async def verify(
     topics = {topic for topic, _ in requested}
     read = await read_replicas(session, topics)
     ongoing = read.ongoing
-    current = {
-        topic_partition: partition.replica_nodes for topic_partition, partition in read.partitions.items()
-    }
+    current = {topic_partition: partition.replicas for topic_partition, partition in read.partitions.items()}
     misplaced = (await check_directories(session, plan)).conflicts
     session.printer.warn(grouped_reasons(misplaced).splitlines())
     documents, rows = [], []
@@ -447,10 +448,10 @@ async def cancel(
             remedy="give exactly one of --topic, --all and --reassignment-json-file",
         )
     planned = read_plan(reassignment_json_file).assignments if reassignment_json_file else {}
-    ongoing = await requests.read_reassignments(session)
+    ongoing = await read_reassignments(session)
     moving = {key: move for key, move in ongoing.items() if all_moves or key in planned or key[0] in topics}
     if idle := topics - {name for name, _ in moving}:
-        with contextlib.suppress(NeedsBroker):
+        with contextlib.suppress(NoSource):
             await require_topics(session, idle)
     await show_impact(session, partial(cancellation_impact, session, moving), dry_run=dry_run)
     if dry_run:
@@ -469,7 +470,7 @@ async def cancel(
 @cluster_command
 async def list_reassignments(session: CommandSession) -> None:
     """Lists reassignments in progress, and what each waits for."""
-    ongoing = await requests.read_reassignments(session)
+    ongoing = await read_reassignments(session)
     try:
         waits = await explain_reassignments(session, ongoing) if ongoing else {}
     except ExplainedError as error:
@@ -576,7 +577,7 @@ async def _elect(
     if is_unclean or dry_run:
         await show_impact(
             session,
-            partial(impact.election_impact, session, topic_partitions, is_unclean=is_unclean),
+            partial(impact_reading.election_impact, session, topic_partitions, is_unclean=is_unclean),
             dry_run=dry_run,
         )
     if dry_run:
@@ -627,13 +628,13 @@ async def _alter(
 
 def offline_replica_warnings(
     moving: Mapping[TopicPartition, tuple[int, ...]],
-    partitions: Mapping[TopicPartition, MetadataResponsePartition],
+    partitions: Mapping[TopicPartition, Partition],
 ) -> list[str]:
     """Returns a warning for each broker that keeps offline replicas. A reassignment may complete without them."""
     offline: dict[int, list[str]] = defaultdict(list)
     for (topic, partition), replicas in sorted(moving.items()):
         before = partitions.get((topic, partition))
-        for broker in () if before is None else sorted({*replicas} & {*before.offline_replicas}):
+        for broker in () if before is None else sorted({*replicas} & {*before.offline}):
             offline[broker].append(f"{topic}-{partition}")
     return [
         f"broker {broker} keeps its replica of {_shortened(names)}, which is offline and stays offline: the broker is "

@@ -6,10 +6,9 @@ from functools import partial
 from typing import Any
 
 from quorate.admin.client import elections, impact
-from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.cluster_values import Partition, partition_names
 from quorate.admin.client.described_topics import read_described_topics
-from quorate.admin.client.min_isr import read_defaults, read_topic_settings
-from quorate.admin.client.partitions import has_leader, has_unlisted_leader, read_partitions
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import Assignments, TopicPartition
@@ -19,7 +18,6 @@ from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.make_command import confirm
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.procedures.replicas.checks import broker_names
 from quorate.procedures.replicas.log_comparison import LogComparison, ReplicaLog, compare_logs
 from quorate.procedures.replicas.longest_log import ElectionResult, LongestLogElection
@@ -40,10 +38,11 @@ async def elect_longest_logs(
 ) -> None:
     """Compares the logs, elects, and prints both. If no partitions are given, it covers all leaderless ones."""
     remedy = "see docs/leaders.md#if-the-command-skips-a-partition"
+    gap = await ClusterReader(session).look_for_hidden_topics() if requested is None else None
     await confirm_and_elect(
         session,
         partial(_plan, session, requested, allows_uncertain=allows_uncertain),
-        warnings=await impact.hidden_topic_warnings(session) if requested is None else [],
+        warnings=[gap.text] if gap else [],
         remedy=lambda silent: (
             f"name a broker with --bootstrap, or add --broker-command-config, and {remedy}"
             if any(log.is_online for log in silent)
@@ -57,12 +56,12 @@ async def elect_longest_logs(
 async def _plan(
     session: CommandSession, requested: Sequence[TopicPartition] | None, *, allows_uncertain: bool
 ) -> tuple[LongestLogElection, ElectionResult]:
-    partitions = await read_partitions(
-        session, None if requested is None else (topic for topic, _ in requested)
+    partitions = await ClusterReader(session).partitions(
+        None if requested is None else (topic for topic, _ in requested)
     )
     if requested is None:
         requested = [
-            topic_partition for topic_partition, partition in partitions.items() if not has_leader(partition)
+            topic_partition for topic_partition, partition in partitions.items() if not partition.has_leader
         ]
     outcomes: elections.Outcomes = {}
     leaders, leaderless = {}, {}
@@ -73,12 +72,12 @@ async def _plan(
                 ErrorCode.unknown_topic_or_partition,
                 "it does not exist: see `quorate topics describe`",
             )
-        elif not has_leader(partition):
-            leaderless[topic_partition] = partition.replica_nodes
+        elif not partition.has_leader:
+            leaderless[topic_partition] = partition.replicas
         else:
             outcomes[topic_partition] = (ErrorCode.election_not_needed, None)
-            if not has_unlisted_leader(partition):
-                leaders[topic_partition] = partition.leader_id
+            if not partition.has_unlisted_leader:
+                leaders[topic_partition] = partition.leader
     comparisons = await _compare(session, {key: partitions[key] for key in leaderless})
     election = LongestLogElection(
         session=session, assignments=leaderless, comparisons=comparisons, allows_uncertain=allows_uncertain
@@ -87,15 +86,15 @@ async def _plan(
 
 
 async def _compare(
-    session: CommandSession, partitions: Mapping[TopicPartition, MetadataResponsePartition]
+    session: CommandSession, partitions: Mapping[TopicPartition, Partition]
 ) -> dict[TopicPartition, LogComparison]:
     """Compares the replicas' logs for leaderless partitions.
 
     A partition without in-sync, eligible or last known replicas is ranked as after a recovery of the quorum: by the
     last epoch first, and only if all its replicas respond.
     """
-    replicas = {key: partition.replica_nodes for key, partition in partitions.items()}
-    without_isr = {key for key, partition in partitions.items() if not partition.isr_nodes}
+    replicas = {key: partition.replicas for key, partition in partitions.items()}
+    without_isr = {key for key, partition in partitions.items() if not partition.isr}
     names = sorted({topic for topic, _ in without_isr})
     held = {}
     for name, topic in (await read_described_topics(session, names) if names else {}).items():
@@ -163,11 +162,10 @@ async def _read_minimums(session: Session, assignments: Assignments) -> _Minimum
     """Returns the lowest min.insync.replicas that each partition could have under any leader, or None if unknown."""
     if not assignments:
         return {}
-    defaults = await read_defaults(session, await read_brokers(session))
-    settings = await read_topic_settings(session, {topic for topic, _ in assignments})
+    min_isr = await ClusterReader(session).min_isr({topic for topic, _ in assignments})
     minimums: dict[TopicPartition, int | None] = {}
     for (topic, index), replicas in assignments.items():
-        known = [value for broker in replicas if (value := defaults.effective(settings.get(topic), broker))]
+        known = [value for broker in replicas if (value := min_isr.under(topic, broker))]
         minimums[topic, index] = min(*known, len(replicas)) if known else None
     return minimums
 
@@ -181,7 +179,7 @@ def _warnings(
     yield "even the longest log may lack acknowledged messages, whatever the partition's min ISR"
     if alone := [key for key, minimum in minimums.items() if minimum == 1]:
         yield (
-            f"the min ISR of {impact.partition_names(alone)} is 1, "
+            f"the min ISR of {partition_names(alone)} is 1, "
             "so the former leader may be alone in having messages that it acknowledged with acks=all"
         )
     inexact: defaultdict[str, set[TopicPartition]] = defaultdict(set)
@@ -194,12 +192,12 @@ def _warnings(
                 diverged.add(topic_partition)
     for problem, partitions in inexact.items():
         yield (
-            f"the leader epochs of {impact.partition_names(partitions)} are estimated from timestamps, "
+            f"the leader epochs of {partition_names(partitions)} are estimated from timestamps, "
             f"which can hide a newer log: {problem}"
         )
     if diverged:
         yield (
-            f"the logs of {impact.partition_names(diverged)} have diverged: after an election, the followers "
+            f"the logs of {partition_names(diverged)} have diverged: after an election, the followers "
             "truncate their messages from that offset on"
         )
     unanswered = {log.broker for comparison in comparisons.values() for log in comparison.logs if log.problem}
@@ -207,7 +205,7 @@ def _warnings(
         yield f"there is no answer from broker {broker_names(unanswered)}, whose logs may be longer or complete"
     uncertain = [topic_partition for topic_partition, comparison in comparisons.items() if comparison.doubts]
     if uncertain and allows_uncertain:
-        yield f"another replica may have newer messages in {impact.partition_names(uncertain)}"
+        yield f"another replica may have newer messages in {partition_names(uncertain)}"
 
 
 def _document(

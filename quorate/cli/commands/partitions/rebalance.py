@@ -1,7 +1,6 @@
 """`quorate partitions rebalance`: spreads replicas evenly over the brokers."""
 
-from quorate.admin.client.impact import hidden_topic_warnings
-from quorate.admin.client.partitions import require_topics
+from quorate.admin.client.topic_checks import require_topics
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.move_options import MoveOptions, PlanOnly
 from quorate.cli.terminal.move_steps import MoveCommand
@@ -38,6 +37,4 @@ async def rebalance_topics(
     # A topic that was deleted during the move must not keep the throttle from being removed.
     if topics is not None and not exists(command.path):
         await require_topics(session, topics)
-    if topics is None and not options.cancel:
-        session.printer.warn(await hidden_topic_warnings(session))
     await command.perform("Nothing is left to move.", dry_run=dry_run, yes=yes)

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.client import impact
+from quorate.admin.client import impact_reading
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.text import parsing
 from quorate.admin.text.wording import plural
@@ -210,7 +210,7 @@ async def _add_partitions(
             for brokers in parsing.replica_assignment("--replica-assignment", replica_assignment)
         )
     )
-    await show_impact(session, partial(impact.added_partitions_impact, session, names, partitions))
+    await show_impact(session, partial(impact_reading.added_partitions_impact, session, names, partitions))
     request = CreatePartitionsRequest(
         topics=tuple(CreatePartitionsTopic(name=name, count=partitions, assignments=added) for name in names),
         timeout_ms=session.timeout_ms,
@@ -250,7 +250,7 @@ async def delete_topics(
 ) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
     names = await literal_names(session, topic, if_exists=if_exists)
-    read = partial(impact.topic_deletion_impact, session, names, if_exists=if_exists, dry_run=dry_run)
+    read = partial(impact_reading.topic_deletion_impact, session, names, if_exists=if_exists, dry_run=dry_run)
     await show_impact(session, read, dry_run=dry_run)
     if dry_run:
         return

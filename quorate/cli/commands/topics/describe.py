@@ -9,14 +9,15 @@ from typing import Annotated, Any
 import attrs
 import typer
 
-from quorate.admin.client.adding_replicas import AddingReplicas, try_read_adding_replicas
+from quorate.admin.client.cluster_values import Selection
 from quorate.admin.client.configs import describe_request
 from quorate.admin.client.described_topics import read_described_topics
-from quorate.admin.client.min_isr import UNKNOWN_MIN_ISR, BrokerDefaults, Setting, read_defaults, settings_in
+from quorate.admin.client.min_isr import UNKNOWN_MIN_ISR, BrokerDefaults, Setting, settings_in
 from quorate.admin.client.partitions import topics_request
+from quorate.admin.client.reader import ClusterReader, read_topic_names
+from quorate.admin.client.reassignments import Ongoing, try_read_reassignments
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.client.topic_health import read_topic_names, try_read_brokers
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.cli.terminal.command import CommandSession, cluster_command
@@ -89,21 +90,22 @@ async def describe_topics(
     if_exists: IfExists = False,
 ) -> None:
     """Describes all topics, or the given ones."""
+    reader = ClusterReader(session)
     topic_names = await _names_to_describe(
-        session, topic, topic_id, if_exists=if_exists, only_degraded=under_replicated or unavailable
+        reader, topic, topic_id, if_exists=if_exists, only_degraded=under_replicated or unavailable
     )
-    adding = await try_read_adding_replicas(session) if under_replicated else {}
+    ongoing = (await try_read_reassignments(session) if under_replicated else None) or {}
     needs_min_isr = under_min_isr or at_min_isr
-    defaults = await read_defaults(session, await try_read_brokers(session)) if needs_min_isr else None
+    defaults = await reader.broker_defaults() if needs_min_isr else None
     partition_filter = _filters(
-        adding,
+        ongoing,
         defaults,
         under_replicated=under_replicated,
         unavailable=unavailable,
         under_min_isr=under_min_isr,
         at_min_isr=at_min_isr,
     )
-    candidates = _filters(adding, None, under_replicated=under_replicated, unavailable=unavailable)
+    candidates = _filters(ongoing, None, under_replicated=under_replicated, unavailable=unavailable)
     shown: list[_TopicDescription] = []
     warnings = set()
     for names in in_parts(topic_names):
@@ -152,17 +154,18 @@ def _print_described(session: CommandSession, shown: Sequence[_TopicDescription]
 
 
 async def _names_to_describe(
-    session: CommandSession,
+    reader: ClusterReader,
     topics: list[str] | None,
     topic_ids: list[str] | None,
     *,
     if_exists: bool,
     only_degraded: bool,
 ) -> list[str]:
+    session = reader.session
     if topics:
         return await expand_patterns(session, parsing.names(topics), if_exists=if_exists)
     if not topic_ids:
-        return await read_topic_names(session, only_degraded=only_degraded)
+        return await read_topic_names(reader, Selection.DEGRADED if only_degraded else Selection.NONE)
     response = await session.read(topics_request(map(_id, parsing.names(topic_ids))))
     absent = [topic for topic in response.topics if topic.error_code is not ErrorCode.none]
     if absent:
@@ -233,7 +236,7 @@ _PartitionFilter = Callable[[_TopicDescription, DescribeTopicPartitionsResponseP
 
 
 def _filters(
-    adding: AddingReplicas,
+    ongoing: Ongoing,
     defaults: BrokerDefaults | None,
     *,
     under_replicated: bool,
@@ -247,7 +250,8 @@ def _filters(
 
     def is_match(description: _TopicDescription, part: DescribeTopicPartitionsResponsePartition) -> bool:
         in_sync = len(part.isr_nodes)
-        added = adding.get((description.name, part.partition_index), ())
+        move = ongoing.get((description.name, part.partition_index))
+        added = move.adding_replicas if move else ()
         lacks_replicas = is_under_replicated(
             in_sync=in_sync, replicas=len(part.replica_nodes), adding=len(added)
         )

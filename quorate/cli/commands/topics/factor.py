@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from typing import Final
 from urllib.parse import quote
 
-from quorate.admin.client.partitions import read_partitions, require_topics
+from quorate.admin.client.reader import read_partitions
+from quorate.admin.client.topic_checks import require_topics
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.move_options import MoveOptions

@@ -4,14 +4,17 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.admin.client.cluster_values import Selection
 from quorate.admin.client.min_isr import UNKNOWN_MIN_ISR
-from quorate.admin.client.topic_health import Condition, TopicHealth, TopicScan
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.topic_names import ExcludeInternal, PatternsOption, glob_hints, matches
 from quorate.metadata.ids import uuid_to_text
+from quorate.procedures.health.topic_health import Condition, TopicHealth
+from quorate.procedures.health.topic_scan import scan_health
 
 
 @cluster_command
@@ -43,11 +46,14 @@ async def list_topics(
         else:
             documents.append(_document(health))
 
-    await TopicScan(session).run(
+    reader = ClusterReader(session)
+    await scan_health(
+        reader,
         add,
         lambda name: not patterns or any(matches(text, name) for text in patterns),
-        with_health=not names_only,
+        Selection.NONE if names_only else Selection.DEGRADED,
     )
+    session.printer.warn(gap.text for gap in reader.gaps)
     if not rows and not documents:
         session.printer.warn(
             f"--topic is read as a regular expression: {hint}" for hint in glob_hints(patterns)
@@ -58,7 +64,7 @@ async def list_topics(
     session.printer.show(
         {"topics": documents},
         Table(("TOPIC", "PARTITIONS", "ID", "REPLICAS", "HEALTH"), rows),
-        f"{plural(len(rows), 'topic')}" if rows else "No topics.",
+        f"{plural(len(rows), 'topic')}" if rows else "No visible topics." if reader.gaps else "No topics.",
     )
     session.printer.warn(warnings)
 

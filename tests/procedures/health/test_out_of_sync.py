@@ -8,11 +8,10 @@ import pytest
 import trio
 
 from quorate.admin.client import replication
+from quorate.admin.client.cluster_values import Partition, Topic
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.quorum_health import Implementation, QuorumView, Replica
-from quorate.admin.client.topic_health import Degraded, TopicHealth
-from quorate.cli.commands.cluster import report, survey
-from quorate.cli.commands.cluster.causes import Diagnosis
+from quorate.cli.commands.cluster import report
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResponse
@@ -23,6 +22,10 @@ from quorate.metadata.protocol.offsets import (
 )
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure, FailureKind
+from quorate.procedures.health import survey
+from quorate.procedures.health.causes import Diagnosis
+from quorate.procedures.health.problems import problems_of
+from quorate.procedures.health.topic_health import TopicHealth
 from quorate.server.observations import METADATA_LAGS, MetadataLag
 
 _COMMITTED = 99
@@ -43,7 +46,7 @@ def partition(leader, isr=(1, 2, 3), *, copying=(), elr=(), replicas=(1, 2, 3), 
 
 @attrs.define
 class FakeCluster:
-    """A session with three brokers. Each partition is a topic, and a page."""
+    """A reader and its session, with three brokers. Each partition is a topic, and a page."""
 
     partitions: list
     hung: tuple = ()
@@ -57,10 +60,21 @@ class FakeCluster:
     def _topic(self, name):
         return SimpleNamespace(name=name, partitions=[self.partitions[int(name)]])
 
-    async def read(self, request):
-        index = int(request.cursor or 0)
-        following = index + 1 if index + 1 < len(self.partitions) else None
-        return SimpleNamespace(topics=[self._topic(str(index))], next_cursor=following)
+    def _partition(self, index):
+        part = self.partitions[index]
+        eligible = part.eligible_leader_replicas or ()
+        return Partition(str(index), 0, part.leader_id, part.replica_nodes, part.isr_nodes, eligible=eligible)
+
+    @property
+    def session(self):
+        return self
+
+    def refresh(self):
+        pass
+
+    async def scan(self, visit, selection):
+        for index in range(len(self.partitions)):
+            await visit([Topic(str(index), uuid.UUID(int=1), False, 1, 3, [self._partition(index)])])
 
     async def call_each(self, nodes, request_for):
         await trio.lowlevel.checkpoint()
@@ -99,14 +113,14 @@ class FakeCluster:
         result.diagnosis = Diagnosis(probes, {}, lags, result.replication)
         for index, part in enumerate(self.partitions):
             topic = TopicHealth(name=str(index), id=uuid.UUID(int=1), partitions=1)
-            topic.add(Degraded(True, part.replica_nodes, part.isr_nodes, (), part.min_isr, part.leader_id))
+            topic.add(self._partition(index), part.min_isr)
             result.diagnosis.add_topic(topic)
 
     async def problems(self):
         result = survey.Survey(quorum=self.quorum, unchecked=self.unchecked)
         await self.read_metadata(result)
         await survey._explain_running_brokers(self, result)
-        problems = report.problems_of(result)
+        problems = problems_of(result)
         assert not any(word in str(problems) for word in ("unclean", "longest", "elect"))
         return problems
 
@@ -208,7 +222,7 @@ def test_a_stalled_broker_is_named_although_its_frozen_metadata_shows_full_isrs(
     lags = {1: MetadataLag(5, lag_ms)}
     diagnosis = Diagnosis({1: BrokerProbe(is_fenced, NodeState.RESPONDS)}, {}, lags)
 
-    assert [problem.text for problem in report.problems_of(survey.Survey(diagnosis=diagnosis))] == texts
+    assert [problem.text for problem in problems_of(survey.Survey(diagnosis=diagnosis))] == texts
 
 
 def test_a_follower_that_does_not_respond_gets_no_second_remedy_while_its_lag_is_unknown():
@@ -216,10 +230,10 @@ def test_a_follower_that_does_not_respond_gets_no_second_remedy_while_its_lag_is
     silent = BrokerProbe(False, NodeState.UNREACHABLE, failure=failure)
     result = survey.Survey(diagnosis=Diagnosis({1: BrokerProbe(False, NodeState.RESPONDS), 2: silent}, {}))
     topic = TopicHealth(name="orders", id=uuid.UUID(int=1), partitions=1)
-    topic.add(Degraded(True, (1, 2), (1,), (), 2, 1))
+    topic.add(Partition("orders", 0, 1, (1, 2), (1,)), 2)
     result.diagnosis.add_topic(topic)
 
-    screen = "\n".join(report.lines(result, report.problems_of(result)))
+    screen = "\n".join(report.lines(result, problems_of(result)))
 
     assert "Broker 2 is unfenced; b:2 did not respond." in screen
     assert "the disks of broker 2" in screen

@@ -6,15 +6,17 @@ from types import SimpleNamespace
 import attrs
 import pytest
 
+from quorate.admin.client.cluster_values import Fact, Gap, Partition, TopicPattern, partitions_of
+from quorate.admin.client.logged_values import logged_min_isr, logged_topics
 from quorate.admin.client.node_state import NodeState
 from quorate.admin.client.quorum_health import QuorumView, Replica
-from quorate.admin.client.stop_rules import Partition, partition_obstacles, voter_obstacles
-from quorate.cli.commands.cluster.stop_survey import Stop, logged_partitions, read_isrs
-from quorate.cli.commands.cluster.survey import logged_setting
+from quorate.admin.client.reader import ClusterReader
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, cluster, topics
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.records.features import ELR_VERSION
+from quorate.procedures.health.stop_rules import BrokerFacts, Stop, broker_obstacles, voter_obstacles
+from quorate.procedures.health.stop_survey import read_isrs
 from tests.controller.cluster_state import SESSION_MS
 from tests.controller.stepped_controller import SteppedController, codes, set_config
 from tests.rigs.sizes import size
@@ -117,14 +119,12 @@ class RandomCluster:
         return partition.leader in self.running and len(partition.isr) >= required
 
     def obstacles(self):
-        return [
-            *partition_obstacles(
-                logged_partitions(self.image),
-                self.named,
-                self.states,
-                lambda topic, _: logged_setting(self.image, topic).value,
-            )
-        ]
+        facts = BrokerFacts(
+            states=self.states,
+            partitions=[*partitions_of(logged_topics(self.image, None)).values()],
+            min_isr=lambda topic, _: logged_min_isr(self.image, topic).value,
+        )
+        return [*broker_obstacles(Stop(brokers=self.named), facts)]
 
 
 def test_a_stop_is_refused_for_exactly_the_partitions_that_it_harms():
@@ -160,12 +160,23 @@ UP, DOWN, HIDDEN = NodeState.RESPONDS, NodeState.DOWN, NodeState.UNREACHABLE
         ((1, 2), (1, 2), {}, {2: 1}, ("no response from broker 2", False, False)),
         ((1, 2), (1, 2), {2: UP}, {}, ("unknown min.insync.replicas", False, False)),
         ((1, 2, 3), (1, 2, 3), {2: UP, 3: HIDDEN}, {2: 1}, None),
+        ((1, 2, 3), (1, 2, 3), {2: HIDDEN, 3: UP}, {3: 1}, ("no response from broker 2", False, False)),
+        (
+            (1, 2, 3, 4),
+            (1,),
+            {2: UP, 3: DOWN},
+            {2: 1},
+            ("broker 2 and broker 3 (down) and broker 4 (not listed)", True, False),
+        ),
         ((1, 2, 3), (1, 3, 2), {2: UP, 3: UP}, {1: 3, 2: 2, 3: 3}, None),  # the next leader's default counts
     ],
 )
 def test_an_obstacle_is_certain_or_lasting_only_with_evidence(replicas, isr, states, minimums, expected):
     partitions = [Partition("t", 0, 1, replicas, isr)]
-    obstacles = [*partition_obstacles(partitions, {1}, states | {1: UP}, lambda _, id: minimums.get(id))]
+    facts = BrokerFacts(
+        states=states | {1: UP}, partitions=partitions, min_isr=lambda _, id: minimums.get(id)
+    )
+    obstacles = [*broker_obstacles(Stop(brokers={1}), facts)]
 
     assert len(obstacles) == (expected is not None)
     for obstacle in obstacles:
@@ -173,12 +184,13 @@ def test_an_obstacle_is_certain_or_lasting_only_with_evidence(replicas, isr, sta
         assert (obstacle.is_certain, obstacle.is_lasting) == expected[1:]
 
 
-_IN_SYNC = Replica(id=0, role="voter", address=None, fetched_ms_ago=0, caught_up_ms_ago=0)
+_IN_SYNC = Replica(id=0, role="voter", address="host:1", fetched_ms_ago=0, caught_up_ms_ago=0)
 _VOTERS = {
     "ok": _IN_SYNC,
     "locks": _IN_SYNC,
     "refuses": _IN_SYNC,
     "unheard": _IN_SYNC,
+    "deaf": attrs.evolve(_IN_SYNC, not_asked="connection refused"),
     "lags": attrs.evolve(_IN_SYNC, caught_up_ms_ago=60_000),
     "down": attrs.evolve(_IN_SYNC, error="refused"),
     "stalled": attrs.evolve(_IN_SYNC, disk_stalled=True),
@@ -198,6 +210,12 @@ _VOTERS = {
         ("ok ok stalled", {1}, [({3}, False)]),
         ("ok ok lags", {1}, [({3}, False)]),
         ("ok ok unheard", {1}, [({3}, False)]),
+        ("ok ok deaf", {1}, [({3}, False)]),
+        ("ok ok deaf", {3}, []),
+        ("ok ok ok ok deaf", {1}, []),
+        ("ok ok ok deaf deaf", {1}, [({4, 5}, False)]),
+        ("deaf deaf deaf", {1}, []),
+        ("ok locks locks locks deaf", {1}, [({5}, False)]),
         ("ok ok down", {3}, []),
         ("ok down down", {3}, []),
         ("ok lags lags", {3}, []),
@@ -231,6 +249,35 @@ def test_a_majority_and_a_voter_that_serves_the_brokers_must_stay(voters, stoppi
     obstacles = voter_obstacles(quorum, stopping, heard)
 
     assert [(obstacle.voters, obstacle.is_lasting) for obstacle in obstacles] == expected
+    assert all(obstacle.is_certain == ("deaf" not in voters) for obstacle in obstacles)
+
+
+_ACLS = Gap.of_acls([TopicPattern("payments"), TopicPattern("orders", is_prefix=True)])
+
+
+@pytest.mark.parametrize(
+    ("gap", "state", "accepted", "blocking"),
+    [
+        (_ACLS, UP, (), [{"payments", "orders*"}]),
+        (_ACLS, UP, ("payments", "orders"), [{"orders*"}]),
+        (_ACLS, UP, ("payments", "orders*"), []),
+        (_ACLS, DOWN, (), []),
+        (Gap(Fact.PARTITIONS, "all but some topics are hidden"), UP, ("payments", "*"), [set()]),
+        (Gap(Fact.MOVES, "the moves are unknown"), UP, (), []),
+    ],
+)
+def test_a_gap_counts_only_if_it_could_change_the_answer(gap, state, accepted, blocking):
+    facts = BrokerFacts(states={1: state}, partitions=[], min_isr=lambda *_: 1, gaps=[gap])
+    obstacles = [*broker_obstacles(Stop(brokers={1}, accepted={*accepted}), facts)]
+
+    assert [obstacle.topics for obstacle in obstacles] == blocking
+    assert not any(obstacle.is_certain for obstacle in obstacles)
+
+
+@pytest.mark.parametrize(("racks", "is_known"), [({"east"}, False), (set(), True)])
+def test_an_unlisted_broker_may_be_in_the_rack_that_stops(racks, is_known):
+    facts = BrokerFacts(states={1: UP}, partitions=[Partition("t", 0, 2, (2,), (2,))], min_isr=lambda *_: 1)
+    assert any(broker_obstacles(Stop(brokers={1}, racks=racks), facts)) != is_known
 
 
 @pytest.mark.parametrize(
@@ -256,7 +303,11 @@ async def test_a_broker_with_frozen_metadata_hides_no_shrunken_isr():
         )
         return SimpleNamespace(topics=[cluster.MetadataResponseTopic(name="t", partitions=(partition,))])
 
-    session = SimpleNamespace(client=SimpleNamespace(call_at=call_at), timeout_ms=1)
-    partitions = await read_isrs(session, Stop(brokers={1}), {id: id for id in (1, 2, 3)})
+    async def call_any(request, timeout_ms):
+        return SimpleNamespace(replica_id=-1, cluster_authorized_operations=0)
+
+    client = SimpleNamespace(call_at=call_at, call_any=call_any)
+    session = SimpleNamespace(client=client, timeout_ms=1, read=lambda request: call_any(request, 1))
+    partitions = await read_isrs(ClusterReader(session), Stop(brokers={1}), {id: id for id in (1, 2, 3)})
 
     assert {partition.isr for partition in partitions} == {(1, 2, 3), (1, 2)}

@@ -1,4 +1,4 @@
-"""Traces unhealthy partitions and stuck moves to their causes, and has the remedy for each cause.
+"""Traces unhealthy partitions and stuck moves to their causes, and has the remedy for each cause (pure).
 
 For a running broker that is out of sync, the evidence is its log ends, and the metadata lag in its heartbeats:
 
@@ -19,10 +19,10 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.cluster_values import Partition
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.replication import STALLED_MS, Replication
-from quorate.admin.client.topic_health import Condition, Gap, TopicHealth
-from quorate.procedures.replicas.waits import Moving
+from quorate.procedures.health.topic_health import Condition, Shortfall, TopicHealth
 from quorate.server.observations import MetadataLag
 
 _MAX_EXAMPLES: Final = 10
@@ -144,7 +144,7 @@ class Diagnosis:
         self.lags = lags or {}
         self._replication = replication or Replication()
         self.sample: list[str] = []
-        """The topics to watch: the first ones with gaps, and the first ones without."""
+        """The topics to watch: the first ones with shortfalls, and the first ones without."""
         self._sampled = Counter[bool]()
         self.damage: defaultdict[Cause, Damage] = defaultdict(Damage)
         self._blame(probes, offline=())
@@ -163,14 +163,14 @@ class Diagnosis:
         return is_unfenced and id in self.lags and self.lags[id].ms >= STALLED_MS
 
     def add_topic(self, topic: TopicHealth) -> None:
-        if self._sampled[bool(topic.gaps)] < _SAMPLED_PARTITIONS:
-            self._sampled[bool(topic.gaps)] += topic.partitions
+        if self._sampled[bool(topic.shortfalls)] < _SAMPLED_PARTITIONS:
+            self._sampled[bool(topic.shortfalls)] += topic.partitions
             self.sample.append(topic.name)
-        if not topic.gaps:
+        if not topic.shortfalls:
             return
         counts = Counter[tuple[Cause, Condition]]()
-        for (gap, condition), count in topic.gaps.items():
-            for cause in self._blame(gap.missing, gap.offline) or self._blame_running(gap):
+        for (shortfall, condition), count in topic.shortfalls.items():
+            for cause in self._blame(shortfall.missing, shortfall.offline) or self._blame_running(shortfall):
                 counts[cause, condition] += count
         for (cause, condition), count in counts.items():
             damage = self.damage[cause]
@@ -179,14 +179,14 @@ class Diagnosis:
             if damage.affected_topics[condition] <= _MAX_EXAMPLES:
                 damage.examples.setdefault(condition, []).append(topic.name)
 
-    def add_move(self, topic: str, move: Moving) -> None:
+    def add_move(self, move: Partition) -> None:
         # A broker with a failed disk still copies to its other disks.
         awaited = [id for id in move.awaited if id in move.offline or not self.failed_disks.get(id)]
         for cause in self._blame(awaited, move.offline):
             damage = self.damage[cause]
             damage.stuck_moves += 1
             if len(damage.stuck_topics) < _MAX_EXAMPLES:
-                damage.stuck_topics.add(topic)
+                damage.stuck_topics.add(move.topic)
 
     def _blame(self, brokers: Collection[int], offline: Collection[int]) -> set[Cause]:
         """Adds each of these brokers that has a failure to the damage of its cause, and returns those causes."""
@@ -208,20 +208,20 @@ class Diagnosis:
         # The broker's own report is preferred: a replica is also offline if its broker was fenced after the probe.
         return Cause.DISK if self.failed_disks.get(id, is_offline) else None
 
-    def _blame_running(self, gap: Gap) -> set[Cause]:
-        """Records the causes of a gap whose brokers all run. Followers drop out if they cannot reach their leader."""
-        leader = gap.leader
+    def _blame_running(self, shortfall: Shortfall) -> set[Cause]:
+        """Records the causes of a shortfall whose brokers all run. Followers drop out if they lose their leader."""
+        leader = shortfall.leader
         if leader is None:
-            self.damage[Cause.NO_CANDIDATE].brokers |= gap.missing
+            self.damage[Cause.NO_CANDIDATE].brokers |= shortfall.missing
             return {Cause.NO_CANDIDATE}
         # Blame an unreachable leader only if this host reaches a follower. Otherwise its own network may be the cause.
-        reaches_follower = any(self.probes[id].state is NodeState.RESPONDS for id in gap.missing)
+        reaches_follower = any(self.probes[id].state is NodeState.RESPONDS for id in shortfall.missing)
         is_silent = reaches_follower and leader in self.probes and self.probes[leader].cannot_connect
         if is_silent or self.is_stalled(leader):
             cause = self._failure(leader, is_offline=False) or Cause.UNREACHABLE
             self.damage[cause].brokers.add(leader)
             return {cause}
-        causes = {id: self._why_out_of_sync(id, leader) for id in gap.missing}
+        causes = {id: self._why_out_of_sync(id, leader) for id in shortfall.missing}
         for follower, cause in causes.items():
             culprit, peer = (leader, follower) if cause is Cause.CUT_OFF else (follower, leader)
             self.damage[cause].brokers.add(culprit)

@@ -4,14 +4,12 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.client.broker_wait import Observation, observe_broker, replica_obstacles, wait_until_stable
-from quorate.metadata.protocol.cluster import (
-    MetadataRequest,
-    MetadataResponseBroker,
-    MetadataResponsePartition,
-)
+from quorate.admin.client.cluster_values import Partition
+from quorate.admin.client.reader import ClusterReader
 from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import Failure, FailureKind
+from quorate.procedures.health.broker_wait import Observation, observe_broker, wait_until_stable
+from quorate.procedures.health.wait_rules import replica_obstacles
 from tests.controller.cluster_state import ClusterState
 from tests.procedures.replicas.rig import LaggingCluster
 
@@ -26,18 +24,12 @@ from tests.procedures.replicas.rig import LaggingCluster
     ],
 )
 def test_a_partition_needs_a_leader_and_its_established_replicas(leader, isr, adding, obstacles):
-    partition = MetadataResponsePartition(
-        partition_index=0, leader_id=leader, replica_nodes=(1, 2), isr_nodes=isr
-    )
-    assert [*replica_obstacles({("a", 0): partition}, {("a", 0): adding})] == obstacles
+    assert [*replica_obstacles([Partition("a", 0, leader, (1, 2), isr, adding=adding)])] == obstacles
 
 
 @pytest.mark.parametrize(("leader", "only", "is_blocked"), [(1, 2, True), (1, 1, False), (-1, 2, False)])
 def test_a_wait_for_one_broker_ignores_the_damage_of_others(leader, only, is_blocked):
-    partition = MetadataResponsePartition(
-        partition_index=0, leader_id=leader, replica_nodes=(1, 2), isr_nodes=(1,)
-    )
-    assert any(replica_obstacles({("a", 0): partition}, {}, only)) == is_blocked
+    assert any(replica_obstacles([Partition("a", 0, leader, (1, 2), (1,))], only)) == is_blocked
 
 
 @pytest.mark.parametrize(("wait_s", "ended", "obstacles"), [(60, 25, []), (10, 10, ["down"])])
@@ -53,16 +45,10 @@ async def test_a_broker_that_is_about_to_stop_does_not_end_the_wait(autojump_clo
 
 @attrs.define
 class WaitedCluster(LaggingCluster):
-    """Its metadata lists controller 3000, and brokers 1 and 2, which may reject the login."""
+    """Its brokers may reject the client's credentials."""
 
     rejecting: tuple[int, ...] = ()
-
-    async def write(self, request):
-        response = await super().write(request)
-        if not isinstance(request, MetadataRequest):
-            return response
-        brokers = tuple(MetadataResponseBroker(node_id=id, host="broker", port=id) for id in (1, 2, 3000))
-        return attrs.evolve(response, brokers=brokers)
+    broker_security = None
 
     async def call_each(self, nodes, request_for):
         failure = Failure(kind=FailureKind.AUTHENTICATION_FAILED, written=False, text="wrong password")
@@ -79,13 +65,13 @@ def cluster(tmp_path):
 
 
 async def test_the_wait_for_an_unknown_broker_lists_the_unfenced_ones(cluster):
-    assert (await observe_broker(cluster, 9)).obstacles == [
+    assert (await observe_broker(ClusterReader(cluster), 9)).obstacles == [
         "broker 9 is fenced or not registered (unfenced brokers: 1, 2)"
     ]
 
 
 async def test_the_wait_names_another_broker_that_is_down(cluster):
-    assert (await observe_broker(cluster, 1)).obstacles == [
+    assert (await observe_broker(ClusterReader(cluster), 1)).obstacles == [
         "broker 3 is not in sync in 1 partition (a-0)",
         "broker 3 is fenced or not registered",
     ]
@@ -95,8 +81,8 @@ async def test_a_failed_login_ends_the_wait_only_if_it_fails_at_all_brokers(clus
     cluster.rejecting = (1,)
     assert (
         "broker 1 does not respond at broker:1: wrong password"
-        in (await observe_broker(cluster, 1)).obstacles
+        in (await observe_broker(ClusterReader(cluster), 1)).obstacles
     )
     cluster.rejecting = (1, 2)
     with pytest.raises(NoResponse, match="wrong password"):
-        await observe_broker(cluster, 1)
+        await observe_broker(ClusterReader(cluster), 1)

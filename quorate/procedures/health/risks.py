@@ -1,0 +1,80 @@
+"""Finds what harms no partition yet: SCRAM users that a broker has lost, a forgotten throttle, and eligible leader
+replicas that are off. What this principal may not read is left out.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from quorate.admin.client.cluster_values import Fact
+from quorate.admin.client.configs import node_configs_request
+from quorate.admin.client.node_state import serving_addresses
+from quorate.admin.client.quorum_health import Implementation
+from quorate.admin.client.reader import ClusterReader
+from quorate.admin.text.wording import node_names
+from quorate.cluster.node_client import API_VERSIONS
+from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
+from quorate.metadata.protocol.configs import DescribeConfigsResponse
+from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION, parse_metadata_version
+from quorate.network.failures import Failure
+from quorate.procedures.health.findings import Survey
+from quorate.procedures.health.lost_users import check_users, rejected_user, voter_addresses
+from quorate.procedures.replicas.throttle import RATES, dynamic_rates
+
+_ELR_SUPPORT: Final = {ELR_VERSION: 1, METADATA_VERSION: parse_metadata_version("4.1")}
+"""The levels that a node must support. Kafka 4.0 has the feature only as a preview."""
+_ELR_OFF: Final = (
+    "Eligible leader replicas are off, although the nodes support them. They keep acks=all messages when the last "
+    "in-sync replica crashes (docs/operations.md#eligible-leader-replicas-and-mininsyncreplicas)."
+)
+
+
+async def add_risks(reader: ClusterReader, survey: Survey) -> None:
+    """Adds the lost users and the warnings to the survey of a cluster with a quorum."""
+    if survey.quorum is None or survey.diagnosis is None:
+        return
+    if not (brokers := serving_addresses(survey.diagnosis.probes)):
+        return
+    session = reader.session
+    users = await check_users(reader, survey.quorum, brokers)
+    for id, why in users.unlisted.items():
+        survey.unchecked[Fact.USERS] = f"broker {id} did not list them: {why}"
+    survey.lost_users = users.lost | {
+        (id, user)
+        for id, probe in survey.diagnosis.probes.items()
+        if not probe.is_fenced and (user := rejected_user(session, probe.failure))
+    }
+    if survey.moves == 0:
+        responses = await session.call_each(brokers, lambda id: node_configs_request(id, *RATES))
+        survey.warnings += _throttle_warnings(responses)
+    if len(brokers) == len(survey.diagnosis.probes):
+        nodes = {**voter_addresses(survey.quorum, *Implementation), **brokers}
+        versions = await session.call_each(nodes, lambda _: API_VERSIONS)
+        if all(map(_could_enable_elr, versions.values())):
+            survey.warnings.append(_ELR_OFF)
+
+
+def _throttle_warnings(responses: Mapping[int, DescribeConfigsResponse | Failure]) -> Iterator[str]:
+    """Yields a warning for the brokers' own rates, and one for a cluster-wide rate."""
+    brokers_by_source: defaultdict[int, set[int]] = defaultdict(set)
+    for id, response in responses.items():
+        for result in () if isinstance(response, Failure) else response.results:
+            for config in dynamic_rates(result).values():
+                brokers_by_source[config.config_source].add(id)
+    for source, ids in sorted(brokers_by_source.items()):
+        owner = f"--broker {min(ids)}" if source == ConfigSource.DYNAMIC_BROKER else "--broker-defaults"
+        yield (
+            f"A replication throttle is set on {node_names('broker', ids)}, but no replica is being moved. It can keep "
+            f"followers from catching up. Remove it, as with `quorate configs alter {owner} "
+            f"--delete-config {','.join(RATES)}`."
+        )
+
+
+def _could_enable_elr(response: ApiVersionsResponse | Failure) -> bool:
+    if isinstance(response, Failure):
+        return False
+    supported = {feature.name: feature.max_version for feature in response.supported_features}
+    finalized = {feature.name: feature.max_version_level for feature in response.finalized_features}
+    is_supported = all(supported.get(name, 0) >= level for name, level in _ELR_SUPPORT.items())
+    return is_supported and METADATA_VERSION in finalized and not finalized.get(ELR_VERSION)

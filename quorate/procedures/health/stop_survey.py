@@ -1,0 +1,110 @@
+"""Reads what `ok-to-stop` needs of a cluster, and applies `stop_rules` to it."""
+
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.admin.client.cluster_values import Partition, Source, partitions_of
+from quorate.admin.client.node_state import NodeState, heard_by_leader, serving_addresses
+from quorate.admin.client.quorum_health import Implementation, QuorumView
+from quorate.admin.client.quorum_view import check_reachable
+from quorate.admin.client.reader import ClusterReader
+from quorate.admin.client.replication import STALLED_MS, read_metadata_lags, read_observations
+from quorate.admin.client.session import Session
+from quorate.admin.text.wording import node_names
+from quorate.metadata.command_errors import Refused, TimedOut
+from quorate.network.addresses import Address
+from quorate.procedures.health.stop_rules import (
+    BrokerFacts,
+    Obstacle,
+    Stop,
+    broker_obstacles,
+    voter_obstacles,
+)
+from quorate.server.observations import DELAYED_SHUTDOWNS
+
+_ASKED_BROKERS: Final = 3
+"""A broker's metadata freezes if its disk hangs, so a partition must pass in the metadata of several."""
+
+
+async def survey_stop(reader: ClusterReader, stop: Stop) -> tuple[Stop, list[Obstacle]]:
+    """Returns the completed stop, and its obstacles."""
+    quorum = await reader.quorum()
+    check_reachable(quorum)
+    voters = {voter.id: voter for voter in quorum.voters if voter.id is not None}
+    if quorum.leader_id is None or len(quorum.quorums) > 1:
+        return stop, await _check_without_leader(reader.session, stop, quorum)
+    if unknown := stop.controllers - {replica.id for replica in quorum.replicas}:
+        raise Refused(f"The quorum has no {node_names('controller', unknown)}.")
+    obstacles: list[Obstacle] = []
+    may_be_combined = {id for id, voter in voters.items() if voter.kind is not Implementation.QUORATE}
+    may_be_combined |= stop.controllers - voters.keys()  # the leader lists each broker as an observer too
+    if stop.brokers or stop.racks or stop.controllers & may_be_combined:
+        stop, obstacles = await _check_brokers(reader, stop, quorum, may_be_combined)
+    if stop.controllers & voters.keys():
+        obstacles += await _check_voters(reader.session, stop, quorum)
+    return stop, obstacles
+
+
+async def _check_without_leader(session: Session, stop: Stop, quorum: QuorumView) -> list[Obstacle]:
+    """Lets only controllers stop that cannot vote. A leader that only this host cannot reach looks like one."""
+    why = quorum.problems()[0]
+    down = {replica.id for replica in quorum.replicas if not replica.can_vote}
+    if stop.controllers <= down and not stop.brokers and not stop.racks:
+        leader_id = (await session.client.describe(session.timeout_ms)).controller_id
+        if leader_id < 0 or quorum.leader_id is not None:
+            return []
+        why = f"this host cannot reach controller {leader_id}, which another node reports as the leader"
+    return [Obstacle(why, "run `quorate quorum status`", is_certain=False)]
+
+
+async def _check_voters(session: Session, stop: Stop, quorum: QuorumView) -> list[Obstacle]:
+    session.reporter.warn(quorum.voter_notes())
+    others = {voter.id for voter in quorum.voters if voter.id is not None} - stop.controllers
+    heard = await heard_by_leader(session, others, only_voters=True)
+    return voter_obstacles(quorum, stop.controllers, {id for id in heard if heard[id]})
+
+
+async def _check_brokers(
+    reader: ClusterReader, stop: Stop, quorum: QuorumView, may_be_combined: set[int]
+) -> tuple[Stop, list[Obstacle]]:
+    brokers = await reader.brokers()
+    racks = {id: broker.rack for id, broker in brokers.by_id.items()}
+    stop = stop.completed(racks, may_be_combined)
+    if not stop.brokers and brokers.is_complete:
+        return stop, []
+    probes = dict(await reader.probe())
+    for id in (probes.keys() & await _leaving_brokers(reader.session, quorum)) - stop.brokers:
+        probes[id] = attrs.evolve(probes[id], state=NodeState.DOWN, address=None)
+    partitions = await read_isrs(reader, stop, serving_addresses(probes))
+    # A broker omits those without its listener, and Kafka 3.9 the fenced ones. So a replica reveals a broker too.
+    holders = {id for part in partitions for id in part.replicas}
+    if unknown := stop.brokers - probes.keys() - holders:
+        raise Refused(f"The cluster lists no {node_names('broker', unknown)}.")
+    stop = stop.completed(dict.fromkeys(holders) | racks, may_be_combined)
+    min_isr = await reader.min_isr(
+        {part.topic for part in partitions if not stop.brokers.isdisjoint(part.isr)}
+    )
+    states = {id: probe.state for id, probe in probes.items()}
+    facts = BrokerFacts(states=states, partitions=partitions, min_isr=min_isr.under, gaps=reader.gaps)
+    return stop, [*broker_obstacles(stop, facts)]
+
+
+async def _leaving_brokers(session: Session, quorum: QuorumView) -> set[int]:
+    """Returns the brokers whose disk hangs, or whose shutdown is delayed. They still respond, and may be in ISRs."""
+    stalled = {id for id, lag in (await read_metadata_lags(session, quorum)).items() if lag.ms >= STALLED_MS}
+    return stalled.union(await read_observations(session, quorum, DELAYED_SHUTDOWNS))
+
+
+async def read_isrs(reader: ClusterReader, stop: Stop, brokers: Mapping[int, Address]) -> list[Partition]:
+    """Asks the active controller if it can, or else some of these brokers, preferably those that keep running."""
+    if await reader.source() is not Source.BROKERS:
+        return [*(await reader.partitions()).values()]
+    asked = [id for id in brokers if id not in stop.brokers] or [*brokers]
+    if not asked:
+        raise TimedOut("No unfenced broker responds.", remedy="name a controller with --bootstrap")
+    partitions = set[Partition]()
+    for id in asked[:_ASKED_BROKERS]:
+        partitions.update(partitions_of(await reader.topics(at=brokers[id])).values())
+    return [*partitions]
