@@ -163,13 +163,22 @@ def _send(effects: Effects, handler: EffectHandler) -> None:
     last: tuple[Response, Response] | None = None
     for message in effects.send:
         if isinstance(message, SendResponse):
-            if last is None or last[0] != message.response:
+            if last is None or not _is_same(last[0], message.response):
                 last = message.response, _with_data(handler.log, message.response)
             handler.send_response(message.token, last[1])
         elif isinstance(message, SendRequest):
             handler.send_request(_with_disk_state(message, handler))
         else:
             handler.reject_cluster_id(message.token)
+
+
+def _is_same(first: Response, second: Response) -> bool:
+    """Tells whether two responses may share their data.
+
+    Safety rule: they must be equal in the range to read too. Otherwise: a voter's Fetch commits x, and one step
+    responds to an observer and to that voter. The observer gets the voter's records, which are uncommitted.
+    """
+    return first == second
 
 
 def _with_disk_state(message: SendRequest, handler: EffectHandler) -> SendRequest:

@@ -183,6 +183,12 @@ class RaftNode(Replica):
         self._unfinished = True
         self._wake.set()
 
+    def advance_timer(self) -> None:
+        if self._sleeping is None:
+            self.turn_later()
+        else:
+            self._sleeping.deadline = min(self._sleeping.deadline, self._wakes_at_s())
+
     def turn_soon(self) -> None:
         """Takes a turn immediately if the node is idle and no flush is running; otherwise the node's task does later.
 

@@ -116,7 +116,9 @@ class Call:
     )
 
     raft_message: Any
-    """The request as a message of `raft.core.messages`, if the decoder created it; otherwise None."""
+    """The request as a message of `raft.core.messages`, if the decoder created it; otherwise None.
+    It takes precedence: the numbers in `request` may then be those of an earlier Fetch.
+    """
     elements: int
     """The size of the request in list elements (`protocol.sizes`)."""
     frame: bytes

@@ -203,6 +203,10 @@ class SimReplica(Replica):
         elif not self._turn_planned:
             self._plan_turn(0)
 
+    def advance_timer(self) -> None:
+        self._process.marks["Fetch waits for a turn"] += 1
+        self._set_timer()
+
     def _plan_turn(self, delay_ms: int) -> None:
         self._turn_planned = True
         self.after(delay_ms, self._take_planned_turn)

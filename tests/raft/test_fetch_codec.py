@@ -148,9 +148,18 @@ def answer_frame(answer: FetchResponse, number: int, version: int = NEWEST) -> b
 
 def decoded(reader: RequestReader, frame: bytes) -> RequestFrame:
     """What is said to be meant is what the body means."""
-    found = reader.decode(frame)
+    found = with_its_numbers(reader.decode(frame))
     assert found.raft_message is None or found.raft_message == request_from_wire(found.body)
     return found
+
+
+def with_its_numbers(found: RequestFrame) -> RequestFrame:
+    """Beside a Raft message, the body is that of the template."""
+    if (message := found.raft_message) is None:
+        return found
+    watermark = wire.NOT_TRACKED if message.high_watermark is None else message.high_watermark
+    body = fetch_codec._with_numbers(found.body, message.max_wait_ms, message.offset, watermark)
+    return attrs.evolve(found, body=body)
 
 
 @given(st.lists(st.tuples(requests(), VERSIONS, st.integers(0, 2**31 - 1)), min_size=1, max_size=12))
@@ -316,7 +325,7 @@ def test_a_fetch_in_kafkas_format_gets_a_message_only_where_it_is_served(
         frame = encode_request(
             wire.FetchRequest(max_wait_ms=500, min_bytes=1, topics=(topic,)), version, number, "b"
         )[4:]
-        found = reader.decode(frame)
+        found = with_its_numbers(reader.decode(frame))
         assert found == decode_request(frame)
         assert found.raft_message == (fetch_from_kafka(found.body) if serves_kafka and number > 1 else None)
 

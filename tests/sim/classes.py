@@ -187,6 +187,8 @@ CLASSES: Final = (
             "snapshot_delta_not_published",
             "publication_follows_an_older_one",
             "observer_served_uncommitted",
+            "records_shared_between_responses",
+            "frame_shared_between_responses",
         ),
         ("uncommitted_is_not_served_to_observers",),
     ),

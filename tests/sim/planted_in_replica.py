@@ -8,15 +8,18 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.raft import applier
+from quorate.raft import applier, effects_executor
 from quorate.raft.applier import Applier
 from quorate.raft.core import replication
+from quorate.raft.core.messages import FetchResponse
 from quorate.raft.log import snapshot_format
 from quorate.raft.replica import Replica
+from quorate.server.kafka_brokers.frames import SharedFrames
 from quorate.sim import options
 from quorate.sim.world import World
 from tests.sim.planted_bugs import planted
 from tests.sim.planted_in_services import busy_failovers
+from tests.sim.strict_broker import watch
 
 
 def slow_replay(seed: int) -> options.WorldOptions:
@@ -47,6 +50,40 @@ def small_snapshot_batches(seed: int) -> options.WorldOptions:
 def paced_observers(seed: int) -> options.WorldOptions:
     """Commits are so frequent that observers' Fetches stay parked, while the leader deletes its log."""
     return options.WorldOptions(observers=2, propose_every_ms=2, snapshot_bytes=500, retention_bytes=0)
+
+
+def strict_brokers(seed: int) -> str | None:
+    """Brokers of two releases wait together with the voters, and judge their responses as Kafka's do."""
+    world = World(seed, options.WorldOptions(observers=4, propose_every_ms=25, delay_ms=(1, 10 + seed % 20)))
+    watch(world)
+    return world.run().violation
+
+
+# ---- responses that many Fetches share -------------------------------------------------------------------
+
+
+@planted("Responses with one high watermark share their records.", within=10, trial=strict_brokers)
+def records_shared_between_responses() -> Iterator[None]:
+    def is_same(first, second) -> bool:
+        if isinstance(first, FetchResponse) and isinstance(second, FetchResponse):
+            return first.high_watermark == second.high_watermark
+        return first == second
+
+    with patch.object(effects_executor, "_is_same", is_same):
+        yield
+
+
+@planted("Responses with one high watermark share their frame.", within=10, trial=strict_brokers)
+def frame_shared_between_responses() -> Iterator[None]:
+    real = SharedFrames.frame
+
+    def frame(frames, response, *rest):
+        last = frames._last
+        is_same = last is not None and last[0].high_watermark == response.high_watermark
+        return last[2] if is_same else real(frames, response, *rest)
+
+    with patch.object(SharedFrames, "frame", frame):
+        yield
 
 
 # ---- the applier -----------------------------------------------------------------------------------------

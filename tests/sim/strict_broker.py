@@ -12,11 +12,32 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import METADATA_TOPIC_ID
+from quorate.metadata.protocol import raft as wire
+from quorate.metadata.protocol.table import encode_response
 from quorate.metadata.records.kafka_format import decode_batches
 from quorate.raft.core.messages import FetchRequest, FetchResponse
+from quorate.raft.fetch_codec import FETCH
 from quorate.server.kafka_brokers.fetch import KafkaBatches, fetched_to_kafka
+from quorate.server.kafka_brokers.frames import SharedFrames
 from quorate.sim.network import Call
 from quorate.sim.world import World
+
+
+class Encoder:
+    """Converts responses as a controller does, with frames that brokers share."""
+
+    def __init__(self) -> None:
+        self._batches = KafkaBatches()
+        self._frames = SharedFrames(self._batches)
+
+    def response(self, told: FetchResponse, asked: FetchRequest, version: int) -> wire.FetchResponse:
+        alone = fetched_to_kafka(told, asked, self._batches)
+        frame = self._frames.frame(told, asked, told.leader, told.batches, version)
+        check(
+            frame is None or frame == encode_response(FETCH, version, 0, alone, own_tags=False),
+            f"broker {asked.replica.id} gets the frame of another response",
+        )
+        return alone
 
 
 @attrs.define
@@ -30,12 +51,12 @@ class StrictBroker:
     incarnation: int = -1
     marks: Counter[str] = attrs.field(factory=Counter)
 
-    def hear(self, incarnation: int, asked: Any, told: FetchResponse, batches: KafkaBatches) -> None:
+    def hear(self, incarnation: int, asked: Any, told: FetchResponse, encoder: Encoder) -> None:
         """An answer to a Fetch has come."""
         check(isinstance(asked, FetchRequest), "what is answered like a Fetch was none")
         if incarnation != self.incarnation:
             self.incarnation, self.high_watermark = incarnation, None
-        answer = fetched_to_kafka(told, asked, batches)
+        answer = encoder.response(told, asked, version=17 + self.id // 2 % 2)
         (topic,) = answer.responses
         check(topic.topic_id == METADATA_TOPIC_ID, "a broker is told of a topic that it did not ask for")
         (partition,) = topic.partitions
@@ -47,6 +68,10 @@ class StrictBroker:
             f"broker {self.id} is told of leader {leader} without an address",
         )
         check(error is not ErrorCode.invalid_request, f"broker {self.id} is told that its Fetch is invalid")
+        if error is ErrorCode.offset_out_of_range and told.batches and told.high_watermark is not None:
+            # The conversion has dropped these batches, because they start at another offset.
+            is_committed = told.batches[-1].end_offset <= told.high_watermark
+            check(is_committed, f"broker {self.id} is served more than is committed")
         if said.leader_epoch < self.epoch or error is ErrorCode.unknown_leader_epoch:
             return
         refused = error in (ErrorCode.fenced_leader_epoch, ErrorCode.not_leader_or_follower)
@@ -111,7 +136,7 @@ def _is_awaited(call: Call) -> bool:
 
 def watch(world: World) -> list[StrictBroker]:
     """Puts one behind each broker of a world; its spare controllers may come to vote."""
-    batches = KafkaBatches()
+    encoder = Encoder()
     first, options = len(world.first_voters), world.options
     observers = world.nodes[first : first + options.observers + options.brokers]
     brokers = {node.id: StrictBroker(id=node.id) for node in observers if not node.config.durable}
@@ -120,7 +145,7 @@ def watch(world: World) -> list[StrictBroker]:
     def told(call: Call, response: Any) -> None:
         broker = brokers.get(call.source.id)
         if broker is not None and isinstance(response, FetchResponse) and _is_awaited(call):
-            broker.hear(call.source_incarnation, call.request, response, batches)
+            broker.hear(call.source_incarnation, call.request, response, encoder)
         deliver(call, response)
 
     world.network._deliver_response = told  # type: ignore[method-assign]

@@ -415,3 +415,19 @@ def test_brokers_share_the_joined_batches_only_if_they_fetch_the_same_ones() -> 
     assert cache.joined((*batches,)) is cache.joined((*batches,))
     for fetched in (rewritten, batches, batches[1:], batches[:2], []):
         assert cache.joined(fetched) == fetch.KafkaBatches().joined(fetched)
+
+
+async def test_brokers_that_share_a_response_get_the_frames_that_they_would_get_alone(tmp_path: Any) -> None:
+    batches = (batch(10, 3), batch(batch(10, 3).end_offset, 3))
+    response = raft.FetchResponse(leader=LEADER, high_watermark=batches[-1].end_offset, batches=batches)
+    as_leader = attrs.evolve(asking(), replica_state=wire.FetchReplicaState(replica_id=LEADER.leader_id))
+    others = [(asking(), 18), (asking(), 17), (as_leader, 18), (asking(offset=11), 18)]
+    async with serving(tmp_path) as served:
+        for number, (request, version) in enumerate(
+            fetched for other in others for fetched in ((asking(), 18), other)
+        ):
+            sent = served.send(request, version)
+            sent.call.own_tags, sent.call.correlation_id = False, number
+            served.reply(response)
+            alone = fetch.fetched_to_kafka(response, fetch.fetch_from_kafka(request), fetch.KafkaBatches())
+            assert sent.frames == [sent.call.response_frame(alone)]
