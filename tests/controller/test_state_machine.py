@@ -21,6 +21,7 @@ from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.errors import ErrorCode, FatalError
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.network import workers
 from quorate.raft.core.voters import NO_VOTERS, VoterHistory
 from tests.controller.cluster_state import CLUSTER_ID, ClusterState
@@ -191,3 +192,22 @@ def test_fatal_error_of_the_write_worker_ends_the_node(monkeypatch: pytest.Monke
         trio.run(main)
 
     assert "the disk is gone" in repr(raised.value.__cause__)
+
+
+@pytest.mark.parametrize(("want_fence", "turns"), [(False, 0), (True, 1)])
+def test_a_heartbeat_requests_a_turn_only_if_it_needs_records(want_fence: bool, turns: int) -> None:
+    stepped = SteppedController()
+    stepped.lead().broker(1)
+    machine, token, requested = ControllerMachine(stepped.controller, wall_ms=lambda: 0), Token(), []
+    machine.node = cast(Any, SimpleNamespace(voters=NO_VOTERS, now_ms=lambda: stepped.now_ms))
+    machine.node.disk_low = machine.node.is_draining = False
+    machine.node.request_turn = lambda: requested.append(True)
+    machine.take_turn(stepped.log_end, stepped.now_ms)
+    epoch = machine.image.cluster.brokers[1].epoch
+    request = BrokerHeartbeatRequest(
+        broker_id=1, broker_epoch=epoch, current_metadata_offset=epoch, want_fence=want_fence
+    )
+
+    machine.submit(PendingRequest(request=request, token=token, deadline_ms=10**9, api_version=1))
+
+    assert (len(requested), len(token.said)) == (turns, 1 - turns)
