@@ -218,6 +218,7 @@ def _end_to_wire(request: raft.EndQuorumEpochRequest, cluster_id: str) -> wire.E
         leader_endpoints=_listeners(request.endpoints),
         history_id=_time_to_wire(request.history_id),
         is_handover=request.is_handover,
+        is_inconclusive=request.is_inconclusive,
     )
 
 
@@ -236,6 +237,7 @@ def _end_from_wire(request: wire.EndQuorumEpochRequest) -> raft.EndQuorumEpochRe
         endpoints=_endpoints(request.leader_endpoints),
         history_id=_time_from_wire(request.history_id),
         is_handover=request.is_handover,
+        is_inconclusive=request.is_inconclusive,
     )
 
 

@@ -7,6 +7,11 @@ unresponsive broker, and only another leader can tell the two apart. Denied requ
 If a running broker has never reached the new leader, the leader does not fence it, but declines the leadership for two
 session timeouts, once per broker epoch. If no broker reaches it, and their ports do not refuse connections, it declines
 the leadership for an hour, unless the next leader fences those brokers too.
+
+The brokers' silence is *conclusive* only if the previous leader resigned, or its port refused connections. If it has
+just stopped responding, Kafka brokers may wait for it for longer than a session. The leader then hands over all the
+same, because it may be misconfigured too. But it records no lockout, and declines the leadership only briefly. It does
+so once, until another leader has lasted or those brokers have reached it, so that the handovers end.
 """
 
 from collections.abc import Collection, Mapping
@@ -26,13 +31,18 @@ class Lockouts:
     def __init__(self, session_timeout_ms: int) -> None:
         self._session_ms = session_timeout_ms
         self.locked_out: set[int] = set()
-        """The brokers of the last handover, until they reach this controller, or fail under the next leader too."""
+        """The brokers of the last conclusive handover, until they reach this controller or the next fences them."""
         self._is_confirmed = False
+        self.is_conclusive = False
+        """Whether a handover in the present leadership records a lockout."""
+        self._missed: set[int] = set()
+        """The brokers of the last inconclusive handover, until they reach this controller or another leader lasts."""
+        self._pauses_until_ms = 0
         self._has_followed = False
         self._yields_until_ms = 0
         self._served: set[int] = set()
         self._handed_over: dict[int, int] = {}
-        """The broker epochs that have caused a handover, by broker id."""
+        """The broker epochs that have caused a conclusive handover, by broker id."""
         self._serving_voters: set[int] = set()
         """The voters that have served brokers since this controller last did."""
         self._without_heartbeat: set[int] = set()
@@ -40,13 +50,16 @@ class Lockouts:
         self._role_began_ms = 0
 
     def is_yielding(self, now_ms: int) -> bool:
+        if self._missed and now_ms < self._pauses_until_ms:
+            return True
         return bool(self.locked_out) and now_ms < self._yields_until_ms
 
     def is_served_elsewhere(self, cluster: ClusterImage) -> bool:
         """Whether a locked-out broker is unfenced, and so depends on another voter being the leader."""
         return not self.locked_out.isdisjoint(_unfenced(cluster))
 
-    def on_active(self, cluster: ClusterImage, now_ms: int) -> None:
+    def on_active(self, cluster: ClusterImage, now_ms: int, *, predecessor_has_left: bool) -> None:
+        self.is_conclusive = predecessor_has_left
         self._without_heartbeat = _unfenced(cluster)
         self._role_began_ms = now_ms
         self._handed_over = {id: epoch for id, epoch in self._handed_over.items() if id in cluster.brokers}
@@ -56,6 +69,7 @@ class Lockouts:
         if broker_id not in self._served:
             self._served = {id for id in (*self._served, broker_id) if id in cluster.brokers}
         self.locked_out.discard(broker_id)
+        self._missed.discard(broker_id)
         self._without_heartbeat.discard(broker_id)
         self._serving_voters.clear()
 
@@ -67,6 +81,7 @@ class Lockouts:
         if leader != self._followed or leader is None or leader.leader_id is None:
             self._followed, self._role_began_ms = leader, now_ms
         elif now_ms - self._role_began_ms >= self._session_ms * 3 // 2:
+            self._missed.clear()
             unfenced = _unfenced(cluster)
             if not self._is_confirmed:  # later, a fenced broker may only be restarting
                 self.locked_out = {
@@ -85,6 +100,8 @@ class Lockouts:
     ) -> list[BrokerRegistration]:
         """Returns the silent brokers that may justify a handover, once a third of their session is left."""
         if not successors or now_ms - self._role_began_ms < self._session_ms * 2 // 3:
+            return []
+        if self._missed and not self.is_conclusive:
             return []
         silent = [
             broker for broker in map(cluster.broker, sorted(self._without_heartbeat)) if broker is not None
@@ -116,7 +133,10 @@ class Lockouts:
         epochs: dict[int, int] = {
             broker.id: broker.epoch for broker in suspects if is_isolated or broker.id in is_running
         }
-        if epochs:
+        if epochs and not self.is_conclusive:
+            self._missed = set(epochs)
+            self._pauses_until_ms = now_ms + 2 * self._session_ms
+        elif epochs:
             self._handed_over |= epochs
             self.locked_out = set(epochs)
             self._is_confirmed = False

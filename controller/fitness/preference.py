@@ -11,11 +11,12 @@ that, it becomes active, and hands over later. If the log contains ACLs, a voter
 active once it has seen another voter with one.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import attrs
 
 from quorate.controller.config import LEADS_WHEN_UNFIT, ControllerConfig
+from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.findings import HealthProblem
 from quorate.controller.fitness.drift import Drift, find_drift, lacking_super_users
 from quorate.controller.fitness.lockouts import Lockouts
@@ -24,7 +25,8 @@ from quorate.controller.mixed.peer_watch import MixedQuorumWatch
 from quorate.controller.mixed.settings_check import audit_gaps
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed, one_line
-from quorate.metadata.ids import NodeId
+from quorate.metadata.ids import Epoch, NodeId
+from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.raft.core.events import Fitness, FitnessChanged
 from quorate.raft.replica import Replica
 
@@ -46,6 +48,16 @@ class LeaderPreference:
         self.drift = Drift()
         self.current = FitnessChanged(Fitness.FIT)
         self._compared: object = None
+        self._sessions: BrokerSessions | None = None
+        machine.follow(self._on_change)
+
+    def _on_change(self) -> None:
+        sessions, node = self._machine.active.sessions, self._node
+        if sessions is not self._sessions and sessions is not None:
+            self.lockouts.on_active(
+                self._machine.image.cluster, node.now_ms(), predecessor_has_left=node.predecessor_has_left
+            )
+        self._sessions = sessions
 
     def update(self) -> None:
         self._compare()
@@ -59,7 +71,30 @@ class LeaderPreference:
             self.current = preference
             self._node.submit(preference)
 
-    def lockout_successors(self) -> set[int]:
+    def check_lockouts(self) -> list[BrokerRegistration]:
+        """Notes who serves the brokers, and returns those that must be probed for `on_probed`."""
+        node, cluster = self._node, self._machine.image.cluster
+        if self._sessions is None:
+            is_following = not node.leads and node.readiness()["quorum"] is None
+            self.lockouts.on_following(node.leader if is_following else None, cluster, node.now_ms())
+            return []
+        return self.lockouts.suspects(cluster, self._sessions, self._lockout_successors(), node.now_ms())
+
+    def on_probed(self, epoch: Epoch, is_running: Mapping[int, bool]) -> None:
+        """Takes the results of the probes that began in that epoch, and resigns if they justify a handover."""
+        node, cluster = self._node, self._machine.image.cluster
+        if self._sessions is None or node.leader.epoch != epoch:
+            return
+        if self.lockouts.on_probed(
+            is_running, cluster, self._sessions, self._lockout_successors(), node.now_ms()
+        ):
+            is_inconclusive = not self.lockouts.is_conclusive
+            doubt = ", but may still be waiting for an earlier leader" if is_inconclusive else ""
+            # This comes first, because a change of the preference can cause an ordinary resignation.
+            node.resign(epoch, f"running brokers have not reached it{doubt}", is_inconclusive=is_inconclusive)
+            self.update()
+
+    def _lockout_successors(self) -> set[int]:
         """Returns the voters that could take over from a leader that locks out brokers.
 
         A voter that yields to this one because of drift counts too: its configuration may be the correct one.

@@ -10,7 +10,6 @@ import structlog
 import trio
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.findings import FindingsLog, HealthProblem
 from quorate.controller.fitness import probes
 from quorate.controller.fitness.entry_watch import EntryWatch
@@ -45,7 +44,6 @@ class FitnessWatch:
         self._preference = LeaderPreference(config, machine, node, mixed)
         self._lockouts = self._preference.lockouts
         self.entry = EntryWatch(machine, node, mixed.peers)
-        self._sessions: BrokerSessions | None = None
         self._leader = node.leader
         self._wake = trio.Event()
         machine.follow(self._on_change)
@@ -95,10 +93,6 @@ class FitnessWatch:
         yield from self.entry.findings()
 
     def _on_change(self) -> None:
-        sessions = self._machine.active.sessions
-        if sessions is not self._sessions and sessions is not None:
-            self._lockouts.on_active(self._machine.image.cluster, self._node.now_ms())
-        self._sessions = sessions
         if self._node.leader is not self._leader:
             self._leader = self._node.leader
             self._wake.set()
@@ -108,18 +102,8 @@ class FitnessWatch:
         self.entry.approve_endpoints(self._preference.drift, self._preference.current.fitness)
 
     async def _check_lockouts(self) -> None:
-        node, sessions = self._node, self._sessions
-        cluster = self._machine.image.cluster
-        if sessions is None:
-            is_following = not node.leads and node.readiness()["quorum"] is None
-            self._lockouts.on_following(node.leader if is_following else None, cluster, node.now_ms())
-            return
-        successors = self._preference.lockout_successors()
-        if suspects := self._lockouts.suspects(cluster, sessions, successors, node.now_ms()):
+        if suspects := self._preference.check_lockouts():
+            epoch = self._node.leader.epoch
             timeout_ms = min(self._config.broker_session_timeout_ms // 8, self._config.request_timeout_ms)
-            is_running = await probes.probe_brokers(suspects, node.config.cluster_id, timeout_ms)
-            if sessions is self._sessions and self._lockouts.on_probed(
-                is_running, self._machine.image.cluster, sessions, successors, node.now_ms()
-            ):
-                self._update()
-                node.resign(node.leader.epoch, "running brokers have not reached it")
+            is_running = await probes.probe_brokers(suspects, self._node.config.cluster_id, timeout_ms)
+            self._preference.on_probed(epoch, is_running)

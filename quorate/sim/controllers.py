@@ -5,7 +5,7 @@ This module replaces the tasks and sockets of `quorate.controller`.
 
 import random
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import attrs
@@ -21,6 +21,7 @@ from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, envelope
+from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import has_error, timeout_of
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import BatchLimit
@@ -99,6 +100,7 @@ class SimController(ControllerMachine):
         )
         super().__init__(active, wall_ms=lambda: node.clock_ms + wall_offset_ms, log=_TraceLogger(node))
         self.applied = FIRST_OFFSET
+        self.authorize_heartbeat: Callable[[int], bool] = lambda broker_id: True
 
     def attach(self, replica: Replica) -> None:
         self.node = replica
@@ -155,10 +157,15 @@ class SimController(ControllerMachine):
             self.serve(self._payloads.open(request.request_data), self._into_envelope(respond), connected)
         elif isinstance(request, ReadTopic):
             self._read(request, respond)
+        elif isinstance(request, brokers.BrokerHeartbeatRequest) and self._denies(request):
+            respond(error_response(request, ErrorCode.cluster_authorization_failed, None))
         elif type(request) in HANDLERS:
             self._submit(request, respond, connected)
         else:
             raise InvariantViolated(f"{self._node.name} received an unexpected request: {request}")
+
+    def _denies(self, heartbeat: brokers.BrokerHeartbeatRequest) -> bool:
+        return self.node.active_epoch is not None and not self.authorize_heartbeat(heartbeat.broker_id)
 
     def _read(self, request: ReadTopic, respond: Respond) -> None:
         """Serves a read. A leader confirms its leadership first; other nodes use a possibly stale image."""

@@ -1,8 +1,9 @@
 """Simulates controllers whose configurations differ, for example in `super.users` or the authorizer.
 
 Each voter gets random settings and requests its peers' settings over the simulated network. It then runs the
-production logic that decides whether a voter with conflicting settings declines the quorum's leadership. This
-module replaces the tasks and sockets of `quorate.controller.fitness.watch`.
+production logic that decides whether a voter with conflicting settings declines the quorum's leadership, or hands
+it over because brokers do not reach it. This module replaces the tasks and sockets of
+`quorate.controller.fitness.watch`.
 """
 
 import functools
@@ -82,6 +83,8 @@ class Configurations:
             node.id: common | (self.random_change() if self._rng.random() < 0.5 else {})
             for node in self.voters
         }
+        self.denying: set[NodeId] = set()
+        """The voters that deny the brokers' heartbeats from their next start, for a reason that no peer can see."""
         self.processes: dict[NodeId, ConfiguredProcess] = {}
         for node in self.voters:
             node.on_start = self._on_start
@@ -94,9 +97,24 @@ class Configurations:
         assert isinstance(node.machine, SimController)
         if self.has_acls:
             node.machine.active.step(BootstrapRead((*format_records(ELR_SINCE, {}), _ACL)), 0)
+        settings = {**self.settings[node.id], "broker.session.timeout.ms": str(node.options.session_ms)}
         self.processes[node.id] = ConfiguredProcess(
-            node, node.machine, self.settings[node.id], self._request_settings
+            node,
+            node.machine,
+            settings,
+            self._request_settings,
+            self._probe_brokers,
+            denies_brokers=node.id in self.denying,
         )
+
+    def _probe_brokers(self, source: SimNode) -> dict[int, bool]:
+        """Returns whether each broker runs, except for those at which a probe would time out."""
+        cut = self._world.network.cut
+        return {
+            broker.id: broker.up
+            for broker in self._world.brokers
+            if not broker.paused and cut.isdisjoint([(source.id, broker.id), (broker.id, source.id)])
+        }
 
     def _request_settings(self, source: SimNode, question: SettingsQuery, respond: Respond) -> None:
         target = self.processes.get(question.key.id)
@@ -115,14 +133,19 @@ class ConfiguredProcess:
         machine: SimController,
         settings: Settings,
         ask: Callable[[SimNode, SettingsQuery, Respond], None],
+        probe_brokers: Callable[[SimNode], Mapping[int, bool]],
+        *,
+        denies_brokers: bool,
     ) -> None:
+        self._machine, self._probe_brokers, self._denies_brokers = machine, probe_brokers, denies_brokers
         self._node, self._request_settings = node, ask
         self.id, self.incarnation, self.act = node.id, node.incarnation, node.act
         properties = {**_FIXED, "node.id": node.id, **settings}
         self.config = _parsed("".join(f"{key}={value}\n" for key, value in properties.items()))
         self._mixed = MixedQuorumWatch(self.config, machine, is_recovered=False)
         self.settings: ComparedSettings = attrs.evolve(self._mixed.settings, is_kafka=node.is_kafka)
-        self._preference = LeaderPreference(self.config, machine, node.replica, self._mixed)
+        self.preference = LeaderPreference(self.config, machine, node.replica, self._mixed)
+        machine.authorize_heartbeat = self._authorize_heartbeat
         if not node.is_kafka:
             self._update()
 
@@ -146,18 +169,26 @@ class ConfiguredProcess:
         self._mixed.denied.on_denied(request_to_wire(request, CLUSTER_ID), "User:stranger", "10.0.0.1")
         self._mixed.update()
 
+    def _authorize_heartbeat(self, broker_id: int) -> bool:
+        if not self._denies_brokers:
+            self.preference.lockouts.on_heartbeat(broker_id, self._machine.image.cluster)
+        return not self._denies_brokers
+
     def _update(self) -> None:
         for question in self._mixed.peers.take_due_questions():
             end = functools.partial(self._on_response, question)
             self._request_settings(self._node, question, end)
             self._node.replica.after(_REQUEST_TIMEOUT_MS, functools.partial(end, None))
-        self._preference.update()
+        if suspects := {broker.id for broker in self.preference.check_lockouts()}:
+            is_running = {id: runs for id, runs in self._probe_brokers(self._node).items() if id in suspects}
+            self.preference.on_probed(self._node.replica.leader.epoch, is_running)
+        self.preference.update()
         self._node.replica.after(_UPDATE_EVERY_MS, self._update)
 
     def _on_response(self, question: SettingsQuery, response: object) -> None:
         if question.ended_ms is None:
             self._mixed.peers.on_answer(question, response if isinstance(response, SettingsReply) else None)
-            self._preference.update()
+            self.preference.update()
 
 
 @functools.lru_cache(maxsize=1_000)

@@ -226,6 +226,7 @@ def _maybe_become_candidate(core: CoreState, role: Prospective, now_ms: int) -> 
 def stand_on_request(core: CoreState, now_ms: int) -> None:
     """Makes this follower a candidate without a pre-vote, because an operator has asked it to lead (`handover`)."""
     core.handover.move = None
+    core.handover.leader_has_left = True  # the leader is running, and steps down at the Vote request
     _become_candidate(core, Why.MOVE_REQUESTED, now_ms)
 
 
@@ -257,6 +258,8 @@ def _maybe_become_leader(core: CoreState, role: Candidate, now_ms: int) -> None:
     )
     leader.comparison.began_ms = core.wall_ms(now_ms)
     leader.handover.may_serve = core.fitness is Fitness.FIT and not core.handover.preferred_voters
+    leader.handover.predecessor_has_left = core.handover.leader_has_left
+    core.handover.leader_has_left = False
     election = ElectionState(core.election.epoch, core.id, core.election.voted)
     core.become(Why.VOTES_WON, leader, election, now_ms)
     core.elections_lost = 0
@@ -576,6 +579,7 @@ def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRe
         error = ErrorCode.invalid_request
     else:
         observe(core, LeaderAndEpoch(request.epoch, request.leader_id), now_ms)
+        core.handover.leader_has_left = not request.is_inconclusive
     core.respond(token, EndQuorumEpochResponse(leader=core.leader_and_epoch, error=error))
     role = core.role
     if error is not ErrorCode.none or not isinstance(role, Follower) or not core.is_electable:

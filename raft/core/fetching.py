@@ -12,7 +12,8 @@ In the Raft paper the leader pushes records. Here the follower pulls them, in a 
 
 There is no separate acknowledgement: a voter's Fetch at offset n says that everything below n is on its disk.
 
-Writes: `fetch_at_ms`, `high_watermark`, `leader_high_watermark`, `log`, `outstanding`, `request_size`, `role`.
+Writes: `fetch_at_ms`, `handover`, `high_watermark`, `leader_high_watermark`, `log`, `outstanding`, `request_size`,
+`role`.
 """
 
 from collections.abc import Sequence
@@ -341,6 +342,7 @@ def _on_leader_connection_lost(core: CoreState, role: Follower, failure: PeerFai
         return
     if failure is PeerFailure.REFUSED:
         role.has_fetched = False  # the leader is down: other replicas may get a pre-vote immediately
+        core.handover.leader_has_left = True
     if failure in (PeerFailure.REFUSED, PeerFailure.RESET):
         _suspect(core, role, f"connection {failure.value}", now_ms)
 

@@ -108,6 +108,8 @@ class EndQuorumEpochRequest:
     history_id: int | None = None
     is_handover: bool = False
     """The leader resigns because its first successor has a better rank (`handover`)."""
+    is_inconclusive: bool = False
+    """Observers may still be waiting for an earlier leader, so this does not count for `Handover.leader_has_left`."""
 
 
 @attrs.frozen(kw_only=True)

@@ -1,6 +1,6 @@
 """A leader resigns, and names its successors in EndQuorumEpoch (KIP-595).
 
-Writes: nothing.
+Writes: `handover`.
 """
 
 from typing import NamedTuple
@@ -33,17 +33,28 @@ def rank_of(core: CoreState, role: Leader, voter_id: NodeId) -> Rank:
 
 
 def resign(
-    core: CoreState, now_ms: int, reason: str, successor: NodeId | None = None, *, backs_off: bool = False
+    core: CoreState,
+    now_ms: int,
+    reason: str,
+    successor: NodeId | None = None,
+    *,
+    backs_off: bool = False,
+    is_inconclusive: bool = False,
 ) -> None:
     """Gives up the leadership of this epoch permanently. It names `successor` first, and then the longest logs.
 
     Its preferred candidates are `successor`, and then the voters with the longest logs. With `backs_off`, the other
     voters count this handover towards their backoff.
+
+    With `is_inconclusive`, the next leader does not assume that the observers seek it. The same holds if this leader
+    could not assume that itself, and has never served.
     """
     role = core.role
     if not isinstance(role, Leader):
         return
     core.note(f"resigns as leader of epoch {core.election.epoch}: {reason}")
+    is_inconclusive |= not (role.handover.may_serve or role.handover.predecessor_has_left)
+    core.handover.leader_has_left = not is_inconclusive
     others = addresses.other_voters(core)
 
     def order(peer: Peer) -> tuple[bool, int, Rank, int]:
@@ -57,6 +68,7 @@ def resign(
         tuple(core.voters.key(peer.id) for peer in sorted(others, key=order)),
         addresses.announced(core, role),
         is_handover=backs_off,
+        is_inconclusive=is_inconclusive,
     )
     core.become(Why.RESIGNED, resigned, core.election, now_ms)
     for peer in others:
@@ -71,6 +83,7 @@ def end_request(core: CoreState, role: Resigned) -> EndQuorumEpochRequest:
         endpoints=role.endpoints,
         history_id=core.election.history_id,
         is_handover=role.is_handover,
+        is_inconclusive=role.is_inconclusive,
     )
 
 

@@ -153,6 +153,8 @@ class LeaderHandover:
     """The last response of each voter, which gives its rank."""
     may_serve: bool = False
     """Whether its state machine may become active. It then stays so for the whole epoch."""
+    predecessor_has_left: bool = False
+    """The value of `Handover.leader_has_left` at its election."""
     drains_until_ms: int = 0
     """The time until which writes wait, so that the voters in `drains_for` can fetch the whole log."""
     drains_for: tuple[NodeId, ...] = ()

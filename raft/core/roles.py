@@ -141,6 +141,7 @@ class Resigned:
     """The endpoints that it announced as the leader."""
     resend_at_ms: dict[NodeId, int] = attrs.Factory(dict)
     is_handover: bool = False
+    is_inconclusive: bool = False
     name = RoleName.RESIGNED
 
 

@@ -39,7 +39,7 @@ IGNORED: Final = frozenset(
         *("addresses", "size"),
         # These serve the status and handovers, and all voters of the model are equally fit to lead.
         *("remembered", "leader_resigned", "last_fetch_ms", "last_caught_up_ms", "leader_end_at_last_fetch"),
-        "reports",
+        *("reports", "leader_has_left", "predecessor_has_left", "is_inconclusive"),
     }
 )
 _SCALARS: Final = frozenset({int, bool, str, type(None)})

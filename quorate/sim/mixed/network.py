@@ -40,7 +40,7 @@ _QUORATE_ONLY_FIELDS: Final[dict[type, tuple[str, ...]]] = {
         "unfit",
         "recently_stalled",
     ),
-    messages.EndQuorumEpochRequest: ("history_id", "is_handover"),
+    messages.EndQuorumEpochRequest: ("history_id", "is_handover", "is_inconclusive"),
     messages.FetchRequest: (
         "history_id",
         "accepted_by",

@@ -29,7 +29,7 @@ from typing import Final
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Epoch, NodeId
 from quorate.raft.core import resignation
-from quorate.raft.core.events import Fitness, FitnessChanged, MoveRequested, SpaceChanged
+from quorate.raft.core.events import Fitness, FitnessChanged, MoveRequested, ResignRequested, SpaceChanged
 from quorate.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.raft.core.resignation import Rank, rank_of
 from quorate.raft.core.role_parts import Progress
@@ -82,10 +82,10 @@ def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> 
         core.role.handover.reports[voter_id] = response
 
 
-def on_resign_requested(core: CoreState, reason: str, now_ms: int) -> None:
+def on_resign_requested(core: CoreState, event: ResignRequested, now_ms: int) -> None:
     """Resigns because the state machine cannot serve, as after a lockout of brokers. Any successor is then better."""
     core.handover.backoffs.clear()
-    resignation.resign(core, now_ms, reason)
+    resignation.resign(core, now_ms, event.reason, is_inconclusive=event.is_inconclusive)
 
 
 def back_off(core: CoreState, successor: NodeId, now_ms: int) -> None:

@@ -28,10 +28,10 @@ class Voter:
             )
             self.cluster = attrs.evolve(self.cluster, brokers=self.cluster.brokers.set(id, broker))
 
-    def hands_over(self, *, hears=(), probe=True, successors=(2, 3), after_ms=6_000):
+    def hands_over(self, *, hears=(), probe=True, successors=(2, 3), after_ms=6_000, after_hang=False):
         sessions = BrokerSessions(SESSION_MS)
         sessions.restart(self.cluster.brokers.values(), self.now_ms)
-        self.lockouts.on_active(self.cluster, self.now_ms)
+        self.lockouts.on_active(self.cluster, self.now_ms, predecessor_has_left=not after_hang)
         self.now_ms += after_ms
         for id in hears:
             sessions.touch(id, self.cluster.broker(id).epoch, 0, self.now_ms)
@@ -169,7 +169,51 @@ def test_a_broker_that_restarts_before_the_next_leader_confirms_it_was_not_locke
 def test_a_broker_that_is_unregistered_and_returns_before_the_confirmation_was_not_locked_out():
     voter = Voter()
     voter.hands_over()
-    voter.lockouts.on_active(ClusterImage.EMPTY, voter.now_ms)
+    voter.lockouts.on_active(ClusterImage.EMPTY, voter.now_ms, predecessor_has_left=True)
     voter.register(7, 8, epoch=6)
 
     assert not voter.follow(2).lockouts.locked_out
+
+
+@pytest.mark.parametrize("hears", [(), (8,)], ids=["no broker", "one broker"])
+def test_after_a_hung_leader_it_hands_over_and_yields_briefly_but_records_no_lockout(hears):
+    voter = Voter().follow(2)
+    assert voter.hands_over(hears=hears, after_hang=True)
+    assert voter.follow(3, SESSION_MS).is_yielding
+    assert not voter.lockouts.locked_out
+
+    voter.now_ms += SESSION_MS
+    assert not voter.is_yielding
+
+
+@pytest.mark.parametrize("hears", [(), (8,)], ids=["no broker", "one broker"])
+def test_an_inconclusive_handover_is_repeated_only_after_another_leader_has_lasted(hears):
+    voter = Voter().follow(2)
+    assert voter.hands_over(hears=hears, after_hang=True)
+    assert not voter.follow(2, SESSION_MS).hands_over(hears=hears, after_hang=True)
+    assert voter.follow(2).hands_over(hears=hears, after_hang=True)
+
+
+def test_an_inconclusive_handover_leaves_room_for_the_one_that_records_the_lockout():
+    voter = Voter().follow(2)
+    voter.hands_over(hears=[8], after_hang=True)
+
+    assert voter.hands_over(hears=[8])
+    assert voter.follow(2).lockouts.locked_out == {7}
+
+
+def test_an_inconclusive_handover_keeps_an_earlier_lockout_and_its_hour():
+    voter = Voter().follow(2)
+    voter.hands_over()
+
+    assert voter.follow(2).hands_over(after_hang=True)
+    assert voter.follow(2, 10 * SESSION_MS).is_yielding
+    assert voter.lockouts.locked_out == {7, 8}
+
+
+def test_it_stops_yielding_after_an_inconclusive_handover_when_the_brokers_reach_it():
+    voter = Voter().follow(2)
+    voter.hands_over(after_hang=True)
+    voter.hands_over(hears=[7, 8], after_hang=True, after_ms=1_000)
+
+    assert not voter.is_yielding
