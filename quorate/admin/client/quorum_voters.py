@@ -67,15 +67,14 @@ class VoterReport:
     def votes(self, key: ReplicaKey) -> bool:
         return self.voters.get(key.id) == key
 
-    def unsafe_stop_advice(self, node_id: int, working: Collection[int] | None = None) -> str | None:
+    def unsafe_stop_advice(self, node_id: int, working: Collection[int]) -> str | None:
         """Returns advice if stopping this voter would lose the majority, or None if it can stop safely.
 
-        By default, the voters that fetch count as `working`.
+        Of the `working` voters, only those count that also fetch.
         """
-        if working is None:
-            working = [key.id for key in self.fetching if self.votes(key)]
+        fetching = {key.id for key in self.fetching if self.votes(key)}
         others = self.voters.keys() - {node_id}
-        failed = sorted(others.difference(working))
+        failed = sorted(others - fetching.intersection(working))
         majority = len(self.voters) // 2 + 1
         if len(others) < majority:
             return (
@@ -274,21 +273,21 @@ def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | 
     return (Step(adds=False, key=voter),)
 
 
-def _replacement_advice(report: VoterReport, voter: ReplicaKey) -> str:
+def _replacement_advice(report: VoterReport, voter: ReplicaKey, working: Collection[int]) -> str:
     """Returns advice for a voter whose replacement is not an observer yet."""
     if report.is_ensemble:
         remedy = f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
         if voter not in report.fetching:
             on_new_host = f"start an empty member {voter.id} there, then repeat this command"
             remedy = f"for a new host, {on_new_host}. For the same host, {remedy}"
-        return report.unsafe_stop_advice(voter.id) or remedy
+        return report.unsafe_stop_advice(voter.id, working) or remedy
     for other in report.observers:
         if other.id in report.voters and other in report.fetching and not report.votes(other):
             return f"check the id: it is node {other.id} that has a new directory, and is not a voter yet"
     remedy = "format its new directory with --no-initial-controllers, start it, then repeat this command"
     if voter in report.fetching:
         remedy = f"stop the former voter if it still runs, {remedy}"
-    return report.unsafe_stop_advice(voter.id) or remedy
+    return report.unsafe_stop_advice(voter.id, working) or remedy
 
 
 async def plan_to_replace(
@@ -308,7 +307,7 @@ async def plan_to_replace(
             f"The leader knows no new directory of node {node_id}.",
             where=f"the current voter is {voter}",
             why="a replaced controller must first be an observer with a new directory id",
-            remedy=_replacement_advice(report, voter),
+            remedy=_replacement_advice(report, voter, working_voters(await quorum_view(session))),
         )
     key = _observer(report, node_id, directory_id)
     endpoint = await _endpoint(session, report, key, address)

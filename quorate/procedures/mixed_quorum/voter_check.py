@@ -51,6 +51,11 @@ class _Survey:
         """Tells whether this client reaches none of the other voters, as when only brokers admit it."""
         return bool(self.others) and all(voter.versions is None for voter in self.others)
 
+    @property
+    def reachable(self) -> set[int]:
+        """The other voters that respond. A client that reaches none of them must assume that all do."""
+        return {voter.node_id for voter in self.others if voter.versions is not None or self.reaches_no_voter}
+
     def of_kind(self, kind: Implementation) -> list[DescribedNode]:
         return [node for node in self.others if node.kind is kind]
 
@@ -192,7 +197,7 @@ def _wrong_process(survey: _Survey) -> str | None:
     if joining.kind is Implementation.KAFKA:
         former = survey.report.voters.get(key.id)
         if former is not None and _is_running(joining, former, survey.report):
-            advice = survey.report.unsafe_stop_advice(key.id) or "stop it first"
+            advice = survey.report.unsafe_stop_advice(key.id, survey.reachable) or "stop it first"
             return f"the former voter {former} still runs there; {advice}"
         return "the process there is another Kafka controller" if joining.has_another_id else None
     identity = (joining.versions.replica_id, joining.versions.replica_directory_id)

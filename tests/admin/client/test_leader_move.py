@@ -9,7 +9,7 @@ from quorate.admin.client import leader_move
 from quorate.admin.client.leader_move import check_voters, pre_vote_warnings
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.protocol.raft import VoteRequest
-from tests.admin.client.quorum_views import DOWN, view_of
+from tests.admin.client.quorum_views import DOWN, UNREACHABLE, view_of
 
 
 @pytest.mark.parametrize("kinds", ["KKQ", "QKK", "QQQ"])
@@ -30,6 +30,8 @@ def test_a_move_needs_one_quorate_side_and_only_a_majority(kinds):
         (view_of("KKQ", v3={"caught_up_ms_ago": 5_001}), "controller 3 is not in sync (lagging)"),
         (view_of("KKQ", v3={"disk_stalled": True}), "controller 3 is not in sync (disk stalled)"),
         (view_of("KKQK", v2=DOWN, v4=DOWN), "no majority is healthy:\ncontroller 2 does not respond"),
+        (view_of("QQQ", v3=UNREACHABLE), "controller 3 is unreachable from this host"),
+        (view_of("QQQQ", v2=UNREACHABLE, v4=DOWN), "no majority is healthy:\ncontroller 2 is unreachable"),
         (view_of("KKQ", leader_id=None), "there is no active controller"),
         (view_of("KKQ", leader_id=7), "the leader is being removed"),
         (view_of("KK"), "node 3 is not a voter"),

@@ -11,12 +11,25 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, random_uuid
 from quorate.metadata.protocol.raft import AddRaftVoterRequest, RemoveRaftVoterRequest
 from quorate.network.addresses import Address
+from tests.admin.client.quorum_views import UNREACHABLE, view_of
 
 _RNG = random.Random(11)
 KEYS = {n: ReplicaKey(NodeId(n), random_uuid(_RNG)) for n in (1, 2, 3, 4)}
 NEW_3 = ReplicaKey(NodeId(3), random_uuid(_RNG))
 HERE = Address("host", 9093)
 AT_HERE = Endpoint("CONTROLLER", "host", 9093)
+
+
+@pytest.fixture(autouse=True)
+def status(monkeypatch):
+    """The status that the commands get. A test may replace its only entry."""
+    views = [view_of("QQQ")]
+
+    async def quorum_view(session):
+        return views[0]
+
+    monkeypatch.setattr(voters, "quorum_view", quorum_view)
+    return views
 
 
 def report(*observers: ReplicaKey, among: tuple[int, ...] = (1, 2, 3)) -> voters.VoterReport:
@@ -139,3 +152,30 @@ def test_a_step_builds_its_request_and_detects_its_completion() -> None:
     assert (added.timeout_ms, added.listeners[0].name) == (700, "CONTROLLER")
     assert isinstance(removed, RemoveRaftVoterRequest)
     assert removed.voter_directory_id == KEYS[3].directory_id != ZERO_UUID
+
+
+@pytest.mark.parametrize("is_ensemble", [False, True])
+def test_replace_advises_no_stop_beside_an_unreachable_voter(status, is_ensemble) -> None:
+    status[0] = view_of("QQQ", v3=UNREACHABLE)
+    running = attrs.evolve(report(), fetching=frozenset(KEYS.values()), is_ensemble=is_ensemble)
+
+    with pytest.raises(Refused) as refusal:
+        to_replace(running, 2)
+
+    assert (
+        "keep voter 2 running, because the majority needs it. First bring back voter 3"
+        in refusal.value.remedy
+    )
+
+
+def test_a_removal_does_not_rely_on_an_unreachable_voter(status) -> None:
+    def remove(node_id):
+        trio.run(voters.check_majority, None, (voters.Step(adds=False, key=KEYS[node_id]),))
+
+    status[0] = view_of("QQQ", v3=UNREACHABLE)
+    remove(3)
+    with pytest.raises(Refused, match="3: it is unreachable from this host"):
+        remove(1)
+
+    status[0] = view_of("QQQ", v1=UNREACHABLE, v2=UNREACHABLE, v3=UNREACHABLE)
+    remove(1)

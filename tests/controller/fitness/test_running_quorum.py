@@ -264,6 +264,26 @@ async def test_a_lockout_fails_the_checks_until_the_voter_restarts(tmp_path, mon
         assert not (await view_at(3)).locking_out
 
 
+async def test_no_command_relies_on_a_voter_that_accepts_no_connections(tmp_path, monkeypatch):
+    async def status():
+        return json.loads((await quorum.command("quorum", "status", "--json", timeout_s=20)).out)
+
+    async with running(tmp_path, monkeypatch) as quorum:
+        leader = (await soon(quorum.active)).id
+        good, broken = (id for id in VOTERS if id != leader)
+        listeners = f"CONTROLLER://{quorum.new_address()},BROKERS://{quorum.second[broken]}"
+        advertised = f"CONTROLLER://{quorum.first[broken]},BROKERS://{quorum.second[broken]}"
+        await quorum.restart(broken, {"listeners": listeners, "advertised.listeners": advertised})
+        with trio.fail_after(90):
+            while not (document := await status())["nodes"][broken - 1]["not_asked"]:
+                await trio.lowlevel.checkpoint()
+
+        assert f"voter {broken} is unreachable from this host" in " ".join(document["problems"])
+        for command in (("move-leader", str(broken)), ("remove-controller", str(good))):
+            refused = await quorum.command("quorum", *command, "--dry-run")
+            assert "is unreachable from this host" in " ".join(refused.checked(1).err.split())
+
+
 async def test_the_last_voter_that_enforces_the_acls_may_not_stop(tmp_path, monkeypatch):
     async def ask(id, *options):
         return await quorum.command("cluster", "ok-to-stop", "--controller", str(id), *options, timeout_s=10)

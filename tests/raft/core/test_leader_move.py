@@ -14,6 +14,7 @@ from quorate.raft.core.events import (
     PeerFailure,
     ReplayChanged,
     RequestFailed,
+    ResignRequested,
     ResponseReceived,
     ShutdownRequested,
     SpaceChanged,
@@ -30,6 +31,7 @@ from quorate.raft.core.messages import (
 )
 from quorate.raft.core.safeguards.handover import is_draining, move_rejection
 from quorate.raft.core.state import HandoverBackoff
+from quorate.raft.messages_codec import request_from_wire, request_to_wire
 from tests.paper.rig import FIVE, KEYS, CoreRig, endpoint
 from tests.raft.core.leader_rig import leader
 
@@ -355,3 +357,66 @@ def test_a_target_rejects_the_request_unless_it_fetches_records():
 
 def test_a_follower_rejects_a_request_for_another_voter():
     assert rejection(follower(), 3) == obstacle("controller 1 is neither the leader nor the target")
+
+
+# ---- what a new leader knows of its predecessor -------------------------------------------------------
+
+
+def fail_fetch(rig, failure):
+    (correlation,) = (
+        id for id, sent in rig.core.outstanding.items() if isinstance(sent.request, FetchRequest)
+    )
+    rig.step(RequestFailed(correlation, failure))
+
+
+def hear_resignation(rig, **fields):
+    ended = EndQuorumEpochRequest(epoch=rig.epoch, leader_id=2, preferred=(KEYS[3], KEYS[1]), **fields)
+    rig.receive(request_from_wire(request_to_wire(ended, "c")))
+
+
+def refuse_once(rig):
+    fail_fetch(rig, PeerFailure.REFUSED)
+    follower(rig.epoch + 1, rig)
+
+
+@pytest.mark.parametrize(
+    ("ending", "has_left"),
+    [
+        (lambda rig: None, False),
+        (lambda rig: fail_fetch(rig, PeerFailure.TIMED_OUT), False),
+        (lambda rig: fail_fetch(rig, PeerFailure.REFUSED), True),
+        (refuse_once, False),
+        (hear_resignation, True),
+        (lambda rig: hear_resignation(rig, is_inconclusive=True), False),
+    ],
+    ids=["silence", "timeout", "refusal", "refusal of an earlier leader", "resignation", "inconclusive"],
+)
+def test_a_leader_knows_whether_its_predecessor_has_left(ending, has_left):
+    rig = follower()
+    ending(rig)
+    rig.become_leader()
+
+    assert rig.core.role.handover.predecessor_has_left == has_left
+
+
+def test_a_move_under_a_kafka_leader_counts_as_its_resignation():
+    rig = follower()
+    request(rig, 1)
+    respond(rig)
+    rig.answer_votes(3)
+
+    assert rig.core.role.handover.predecessor_has_left
+
+
+@pytest.mark.parametrize("has_served", [True, False])
+@pytest.mark.parametrize("has_left", [True, False])
+def test_a_leader_that_has_not_served_passes_on_the_doubt_about_its_predecessor(has_served, has_left):
+    rig = follower()
+    if not has_served:
+        rig.step(FitnessChanged(Fitness.YIELDING, frozenset({3})))
+    if has_left:
+        hear_resignation(rig)
+    rig.become_leader()
+    rig.step(ResignRequested(rig.epoch, "the test wants it"))
+
+    assert rig.sent(EndQuorumEpochRequest)[0][1].is_inconclusive == (not has_served and not has_left)

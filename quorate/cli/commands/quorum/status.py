@@ -110,6 +110,13 @@ async def watch(
     In a line of text, `hw` is the high watermark, `*` marks the leader, `?` is unknown, and `1:-3` means that node 1 is
     three records behind.
     """
+    await watch_quorum(session, interval, count, until_healthy=until_healthy)
+
+
+async def watch_quorum(
+    session: CommandSession, interval: float, count: int | None, *, until_healthy: bool
+) -> None:
+    """Prints status lines until a condition ends the watch. Raises the error of the last one."""
     limit_s = session.given_timeout_s if until_healthy else None
     deadline = math.inf if limit_s is None else trio.current_time() + limit_s
     unreachable = _UnreachableVoters()
