@@ -26,6 +26,7 @@ from quorate.metadata.command_errors import TimedOut, Unhealthy
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.printable import Lines
 from quorate.network import cluster_client
 
 _UNREACHABLE_WAIT_S: Final = 30
@@ -55,7 +56,7 @@ def headline(view: QuorumView) -> str:
     if view.leader_id is None:
         return f"Cluster {view.cluster_id or '(unknown)'} has no active controller."
     recovered = "" if view.recovery_id is None else f"\nRecovery id: {uuid_to_text(view.recovery_id)}."
-    return (
+    return Lines(
         f"Cluster {view.cluster_id or '(unknown)'}: controller {view.leader_id} leads epoch {view.leader_epoch}, "
         f"high watermark {view.high_watermark}.{recovered}"
     )
