@@ -57,6 +57,10 @@ def _offline_text(results: Results) -> str:
     return f"{offline.table(results['steps'])}\n\n{_outline(results, without=('steps',))}"
 
 
+def _health_text(results: Results) -> str:
+    return f"{health.table(results['commands'])}\n\n{_outline(results, without=('commands',))}"
+
+
 def _outline(results: Results, without: Sequence[str] = ()) -> str:
     shown = {key: value for key, value in results.items() if value and key not in without}
     return "\n".join(_outline_lines(shown, indent=""))
@@ -83,7 +87,7 @@ BENCHMARKS: Final = {
         lambda results: controller_report.tables(results["medians"]),
     ),
     "brokers": Benchmark(
-        "the leader's CPU time for ISR changes, small writes and restarts while all brokers fetch the log",
+        "CPU time and delays in ISR storms, small writes and restarts while all brokers fetch the log",
         broker_options.add_to,
         broker_options.run,
         lambda results: broker_report.tables(results["loads"]),
@@ -98,7 +102,7 @@ BENCHMARKS: Final = {
         "the time and the memory of `cluster health`, `topics list` and the console's broker page",
         health.add_options,
         health.run,
-        _outline,
+        _health_text,
     ),
     "everyday": Benchmark(
         "the time and the memory of everyday commands at two sizes, and `log dump` beside Kafka's tool",

@@ -1,9 +1,10 @@
 """The time and the peak memory of `cluster health`, `topics list` and the console in a large cluster.
 
-One controller serves a healthy cluster of `benchmarks mixed`, whose --directory it can share. The commands have their
-default timeout, and their figures include the start. The console reads that controller, and then the directory. It is
-timed until it has served its first page, the overview, and until it has loaded the history. The broker's page is timed
-after that, by the two requests that it sends. The memory is that of the whole process.
+One controller serves a healthy cluster of `benchmarks mixed`, whose --directory it can share. The commands of all sides
+take turns on it. They have their default timeout, and their figures include the start. The console reads that
+controller, and then the directory. It is timed until it has served its first page, the overview, and until it has
+loaded the history. The broker's page is timed after that, by the two requests that it sends. The memory is that of the
+whole process.
 
 Most topics have 1 to 12 partitions, one in 500 has up to 1,000, and one in five has configs. The controller's own CPU
 time is about half of each command's time. The first page also waits for the log after the newest snapshot, which is
@@ -19,18 +20,20 @@ import socket
 import subprocess
 import time
 import urllib.request
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Final
 
 import trio
 
-from benchmarks.commands import measured
+from benchmarks.commands import run_measured
+from benchmarks.controllers import report
 from benchmarks.controllers.clusters import MIXED
 from benchmarks.controllers.quorums import Quorate
 from benchmarks.machine import resident_mb
 from benchmarks.mixed import leaders
 from benchmarks.mixed.options import CLUSTERS
-from benchmarks.options import THIS_TREE, count
+from benchmarks.mixed.report import Rounds, add_round, turns
+from benchmarks.options import THIS_TREE, add_sides, add_times, count, side_commands
 from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.session import open_session
 from quorate.cli.terminal.output import OutputFormat, Printer
@@ -49,23 +52,60 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         default=1_000_000,
         help="--directory keeps them for the next run (%(default)s)",
     )
+    add_sides(parser, peer=None)
+    add_times(parser, default=1, what="the rounds of the commands")
+    parser.add_argument("--without-console", action="store_true", help="measure only the commands")
 
 
 async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[str, Any]:
+    programs = {
+        name: program for name, program in side_commands(arguments.sides, peer=None).items() if program
+    }
     side = Quorate(THIS_TREE)
     filled = (arguments.directory or directory) / f"quorate-{MIXED}-{arguments.partitions}"
     if not filled.exists():
         await leaders.fill(side, CLUSTERS[MIXED], arguments.partitions, filled)
-    results = {}
+    results: dict[str, Any] = {}
     async with leaders.started(side, filled, directory, {}) as leader:
         servers = leader.quorum.bootstrap_servers
         async with broker_ports_held(servers):
-            for command, exit_code in _COMMANDS.items():
-                line = f"{command} --bootstrap {servers}"
-                results[command] = await trio.to_thread.run_sync(measured, directory, line, exit_code)
+            results["commands"] = {
+                command: await _take_turns(directory, programs, command, servers, arguments.times)
+                for command in _COMMANDS
+            }
+            if arguments.without_console:
+                return results
             results["live console"] = await trio.to_thread.run_sync(_console, "--bootstrap", servers)
     results["broker page"] = await trio.to_thread.run_sync(_console, "--directory", str(filled))
     return results
+
+
+async def _take_turns(
+    directory: pathlib.Path, programs: Mapping[str, Sequence[str]], command: str, servers: str, times: int
+) -> Rounds:
+    rounds: Rounds = {}
+    for name in turns(times, list(programs)):
+        line = [*programs[name], *command.split(), "--bootstrap", servers]
+        figures = await trio.to_thread.run_sync(run_measured, directory, line)
+        if figures["exit_code"] != _COMMANDS[command]:
+            raise subprocess.CalledProcessError(int(figures["exit_code"]), line)
+        add_round(rounds, name, figures)
+    return rounds
+
+
+def table(commands: Mapping[str, Rounds]) -> str:
+    """Returns the time and the peak memory of each command, in Markdown."""
+    first, *others = sides = list(next(iter(commands.values())))
+    rows = [
+        [
+            f"`{command}`",
+            unit,
+            *report.compared([[figures[key] for figures in rounds[side]] for side in sides]),
+        ]
+        for command, rounds in commands.items()
+        for key, unit in (("seconds", "s"), ("mb", "peak MB"))
+    ]
+    return report.table(["command", "unit", *sides, *(f"{first} / {side}" for side in others)], rows)
 
 
 @contextlib.asynccontextmanager

@@ -1,5 +1,6 @@
 """What a benchmark reads from the machine: the facts that belong beside its figures, and what a process uses."""
 
+import ctypes
 import os
 import pathlib
 import resource
@@ -9,6 +10,7 @@ from typing import Final
 
 _FLUSHES: Final = 400
 _BYTES: Final = 256
+_LIBC: Final = ctypes.CDLL(None)
 
 
 def describe(directory: pathlib.Path) -> dict[str, float]:
@@ -25,10 +27,16 @@ def allow_sockets(sockets: int) -> None:
 
 
 def cpu_seconds(pid: int, thread: int | None = None) -> float:
-    """Returns the user and system time of a process, or of one of its threads."""
-    task = f"/proc/{pid}" if thread is None else f"/proc/{pid}/task/{thread}"
-    fields = pathlib.Path(task, "stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    """Returns the CPU time of a process, or of one of its threads, with a resolution of nanoseconds.
+
+    /proc/PID/stat counts ticks of 10 ms, of which an idle controller uses only a few in a second.
+    """
+    if thread is not None:
+        return int(pathlib.Path(f"/proc/{pid}/task/{thread}/schedstat").read_text().split()[0]) / 1e9
+    clock = ctypes.c_int()
+    if error := _LIBC.clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
 
 
 def resident_mb(pid: int, field: str = "VmRSS") -> float:

@@ -48,24 +48,32 @@ def add_kafka_controllers(parser: argparse.ArgumentParser, *, heap: str = "4g") 
     )
 
 
-def add_sides(parser: argparse._ActionsContainer, *, peer: str) -> None:
+def _side_choices(peer: str | None) -> str:
+    return "quorate, " + (f"{peer}, " if peer else "")
+
+
+def _default_sides(peer: str | None) -> Sequence[str]:
+    return ("quorate", peer) if peer else ("quorate",)
+
+
+def add_sides(parser: argparse._ActionsContainer, *, peer: str | None) -> None:
     parser.add_argument(
         "--sides",
         nargs="+",
         metavar="SIDE",
-        help=f"quorate (this tree), {peer}, or NAME=PATH of another `quorate` command; "
-        f"the tables have the first side's ratio to each other side (quorate {peer})",
+        help=f"{_side_choices(peer)}or NAME=PATH of another `quorate` command than this tree's; "
+        f"the tables have the first side's ratio to each other side ({' '.join(_default_sides(peer))})",
     )
 
 
-def side_commands(sides: Sequence[str] | None, *, peer: str) -> dict[str, Sequence[str] | None]:
+def side_commands(sides: Sequence[str] | None, *, peer: str | None) -> dict[str, Sequence[str] | None]:
     """Returns the `quorate` command of each side by its name. The peer, which is another product, has None.
 
     Raises:
         InvalidOptions: two sides have one name, or a side names no executable file.
     """
     commands: dict[str, Sequence[str] | None] = {}
-    for side in sides or ("quorate", peer):
+    for side in sides or _default_sides(peer):
         name, _, path = side.partition("=")
         if name in commands:
             raise InvalidOptions("--sides: each side needs a name of its own")
@@ -77,7 +85,7 @@ def side_commands(sides: Sequence[str] | None, *, peer: str) -> dict[str, Sequen
             program = shutil.which(path)
             if program is None:
                 raise InvalidOptions(
-                    f"--sides {side}: give quorate, {peer}, or NAME=PATH of an executable `quorate` command"
+                    f"--sides {side}: give {_side_choices(peer)}or NAME=PATH of an executable `quorate` command"
                 )
             commands[name] = (program,)
     return commands

@@ -7,7 +7,6 @@ from typing import Any, Final
 from benchmarks import machine
 from benchmarks.brokers import rounds
 from benchmarks.brokers.loads import LOADS, Sizes
-from benchmarks.controllers.clusters import PARTITIONS_PER_TOPIC
 from benchmarks.controllers.options import chosen_sides
 from benchmarks.controllers.phases import MIN_BROKERS
 from benchmarks.options import (
@@ -19,8 +18,11 @@ from benchmarks.options import (
     count,
     parse_settings,
 )
+from quorate.metadata.records.features import ELR_SINCE, parse_metadata_version
 
 _SOCKETS_PER_BROKER: Final = 5
+_PROBE_INTERVAL_S: Final = 5.5
+"""A broker is probed at its first request after 5 s, so this time has about one probe of each."""
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -33,25 +35,37 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         ("--brokers", 100, "the number of brokers"),
         ("--partitions", 50_000, "the number of partitions"),
         ("--restarts", 3, "the brokers that a rolling restart restarts"),
-        ("--seconds", 5, "the duration of the small writes and of the idle time"),
         ("--warm-up", 300, "the seconds after which a JVM begins no further round of its warm-up"),
     ):
         parser.add_argument(option, type=count, default=default, metavar="N", help=f"{what} (%(default)s)")
+    parser.add_argument(
+        "--seconds",
+        type=float,
+        default=_PROBE_INTERVAL_S,
+        help="the duration of the small writes and of the idle time; a shorter one misses probes (%(default)s)",
+    )
     add_settings(parser)
     add_kafka_controllers(parser, heap="1g")
 
 
 def plan(arguments: argparse.Namespace) -> rounds.Plan:
     """Returns the plan that the options describe, or raises InvalidOptions."""
-    if arguments.partitions % PARTITIONS_PER_TOPIC:
-        raise InvalidOptions(f"--partitions must be a multiple of {PARTITIONS_PER_TOPIC}")
+    try:
+        level = parse_metadata_version(arguments.kafka)
+    except ValueError as error:
+        raise InvalidOptions(f"--kafka: {error}") from None
+    if level < ELR_SINCE:
+        raise InvalidOptions("--kafka must be 4.0 or later")
+    if not arguments.seconds > 0:
+        raise InvalidOptions("--seconds must be positive")
     if arguments.brokers < MIN_BROKERS:
         raise InvalidOptions(f"--brokers must be at least {MIN_BROKERS}")
     if arguments.restarts >= arguments.brokers:
         raise InvalidOptions("--restarts must be less than --brokers")
     return rounds.Plan(
         settings=parse_settings("--set", arguments.set),
-        sides=chosen_sides(arguments),
+        sides=chosen_sides(arguments, level=level, is_dynamic=True),
+        level=level,
         loads=[load for load in LOADS if load in arguments.loads],
         sizes=Sizes(
             brokers=arguments.brokers,

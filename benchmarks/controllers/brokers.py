@@ -4,11 +4,11 @@ import uuid
 from collections.abc import Callable
 from typing import Final
 
+import attrs
 import trio
 
 from benchmarks.controllers.channel import Controllers, back_off, prepare
 from benchmarks.controllers.fetcher import Fetcher
-from benchmarks.kafka_controllers import LEVEL
 from benchmarks.load import LoadFailed
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import (
@@ -19,7 +19,7 @@ from quorate.metadata.protocol.brokers import (
     Listener,
     UnregisterBrokerRequest,
 )
-from quorate.metadata.records.features import ELR_VERSION, default_features
+from quorate.metadata.records.features import NEW_CLUSTER_METADATA_VERSION, kafka_levels
 from quorate.network.ports import LOOPBACK
 
 HEARTBEAT_INTERVAL_S: Final = 2.0
@@ -27,17 +27,12 @@ _FIRST_PORT: Final = 19_000
 """For brokers that do not listen. Any user must be able to bind a registered port."""
 _FEATURES: Final = tuple(
     Feature(name=name, min_supported_version=0, max_supported_version=level)
-    for name, level in {
-        "metadata.version": LEVEL,
-        "kraft.version": 1,
-        ELR_VERSION: 1,
-        **default_features(LEVEL),
-    }.items()
+    for name, level in kafka_levels(NEW_CLUSTER_METADATA_VERSION).items()
 )
 
 
 def registration(
-    id: int, rack: str | None, cluster_id: str, directory: uuid.UUID, port: int | None = None
+    id: int, rack: str | None, cluster_id: str, directory: uuid.UUID, listener: Listener | None = None
 ) -> BrokerRegistrationRequest:
     """Returns the request of a new process."""
     return BrokerRegistrationRequest(
@@ -45,7 +40,7 @@ def registration(
         cluster_id=cluster_id,
         incarnation_id=uuid.uuid4(),
         listeners=(
-            Listener(name="PLAINTEXT", host=LOOPBACK, port=port or _FIRST_PORT + id, security_protocol=0),
+            listener or Listener(name="PLAINTEXT", host=LOOPBACK, port=_FIRST_PORT + id, security_protocol=0),
         ),
         features=_FEATURES,
         rack=rack,
@@ -63,10 +58,12 @@ class Broker:
         cluster_id: str,
         controllers: Controllers,
         fetcher: Fetcher,
-        port: int | None = None,
+        listener: Listener | None = None,
     ) -> None:
-        self.id, self.rack, self._port = id, rack, port
+        self.id, self.rack, self._listener = id, rack, listener
         self.epoch = -1
+        self.clean_shutdown_epoch = -1
+        """The epoch of an earlier process that has shut down cleanly. The broker then stays an eligible replica."""
         self._cluster_id, self._fetcher = cluster_id, fetcher
         self._channel = controllers.channel()
         self.isr_channel = controllers.channel()
@@ -82,8 +79,9 @@ class Broker:
         if self.epoch >= 0:
             # Kafka rejects a new process until the previous session expires, even after a controlled shutdown.
             await self._channel.call(UnregisterBrokerRequest(broker_id=self.id))
+        request = registration(self.id, self.rack, self._cluster_id, self._directory, self._listener)
         response = await self._channel.call(
-            registration(self.id, self.rack, self._cluster_id, self._directory, self._port)
+            attrs.evolve(request, previous_broker_epoch=self.clean_shutdown_epoch)
         )
         if response.error_code is not ErrorCode.none:
             raise LoadFailed(f"the registration of broker {self.id} was rejected: {response.error_code.name}")

@@ -34,6 +34,7 @@ class Received(NamedTuple):
 
     at: float
     records: bytes
+    batches: Sequence[Batch]
     is_snapshot: bool = False
 
 
@@ -66,6 +67,7 @@ class Fetcher:
         """The leader's."""
         self.received: deque[Received] = deque()
         """The reader removes what it has read."""
+        self.keeps_records = True
         self.fetches = self.failed_fetches = 0
 
     @property
@@ -88,6 +90,15 @@ class Fetcher:
             count -= self.received[read].records.count(marker)
             read += 1
         return False
+
+    async def offset_of(self, marker: bytes, start: int) -> int:
+        """Waits for a record with this marker, from `received[start]` on. Returns the last offset of its batch."""
+        while True:
+            await self.until(lambda: len(self.received) > start)  # noqa: B023  called before `start` changes
+            for batch in self.received[start].batches:
+                if marker in batch.records:
+                    return batch.end_offset - 1
+            start += 1
 
     async def run(self) -> None:
         began = trio.current_time()
@@ -121,7 +132,7 @@ class Fetcher:
         while self._uncommitted and self._uncommitted[0].end_offset <= self._high_watermark:
             committed.append(self._uncommitted.popleft())
         if committed:
-            self._commit(committed[-1], b"".join([batch.records for batch in committed]))
+            self._commit(committed)
         return True
 
     def _request(self) -> raft.FetchRequest:
@@ -175,11 +186,13 @@ class Fetcher:
                 break
         self._uncommitted.clear()
         records = b"".join([batch.records for batch in whole_batches(bytes(data))])
-        self._commit(Batch(snapshot_id.end_offset, snapshot_id.epoch, b""), records, is_snapshot=True)
+        self._commit([Batch(snapshot_id.end_offset, snapshot_id.epoch, records)], is_snapshot=True)
         return True
 
-    def _commit(self, last: Batch, records: bytes, *, is_snapshot: bool = False) -> None:
-        self._committed = last
-        self.received.append(Received(time.perf_counter(), records, is_snapshot))
+    def _commit(self, batches: Sequence[Batch], *, is_snapshot: bool = False) -> None:
+        self._committed = batches[-1]._replace(records=b"")
+        if self.keeps_records:
+            records = b"".join([batch.records for batch in batches])
+            self.received.append(Received(time.perf_counter(), records, batches, is_snapshot))
         self._progress.set()
         self._progress = trio.Event()

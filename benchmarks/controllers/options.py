@@ -8,6 +8,7 @@ from benchmarks.controllers.clusters import MIXED, PARTITIONS_PER_TOPIC, UNIFORM
 from benchmarks.controllers.phases import MIN_BROKERS, PHASES
 from benchmarks.controllers.quorums import Kafka, Quorate, Side
 from benchmarks.controllers.rounds import GUARDED, Plan
+from benchmarks.kafka_controllers import LEVEL
 from benchmarks.options import (
     InvalidOptions,
     add_kafka_controllers,
@@ -105,12 +106,14 @@ def _phases(wanted: Sequence[str] | None, clusters: Sequence[Cluster]) -> list[s
     return [phase for phase in PHASES if phase == "create" or phase in wanted]
 
 
-def chosen_sides(arguments: argparse.Namespace) -> dict[str, Side]:
-    """Returns the sides of `--sides` by their names, or raises InvalidOptions."""
+def chosen_sides(
+    arguments: argparse.Namespace, *, level: int = LEVEL, is_dynamic: bool = False
+) -> dict[str, Side]:
+    """Returns the sides of `--sides` by their names, or raises InvalidOptions. Quorate's quorum is always dynamic."""
     sides: dict[str, Side] = {}
     for name, command in side_commands(arguments.sides, peer="kafka").items():
         if command is None:
-            sides[name] = Kafka(from_maven(arguments.kafka), arguments.kafka_heap)
+            sides[name] = Kafka(from_maven(arguments.kafka), arguments.kafka_heap, is_dynamic, level)
         else:
-            sides[name] = Quorate(command)
+            sides[name] = Quorate(command, level)
     return sides

@@ -317,7 +317,7 @@ class Run:
         """Applies what the broker has received. Returns the time at which `leaving` lost their last leadership."""
         moved = None
         while self._fetcher.received:
-            at, records, is_snapshot = self._fetcher.received.popleft()
+            at, records, _, is_snapshot = self._fetcher.received.popleft()
             led = any(self._partitions.leaderships[id] for id in leaving)
             if is_snapshot:
                 self._partitions.clear()

@@ -135,6 +135,8 @@ class Quorate:
     """An installation, which also formats its own directories."""
 
     command: Sequence[str]
+    level: int = LEVEL
+    """The metadata.version."""
 
     async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ServerProcess]:
         rng = random.Random()
@@ -143,7 +145,7 @@ class Quorate:
         )
         options = [
             f"--cluster-id={quorum.cluster_id}",
-            f"--release-version={LEVEL}",
+            f"--release-version={self.level}",
             "--no-initial-controllers" if NEW_CONTROLLER in ids else f"--initial-controllers={voters}",
         ]
         configured = [_write_config(quorum, id) for id in ids]

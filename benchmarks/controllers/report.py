@@ -114,6 +114,12 @@ def median_and_range(values: Sequence[float]) -> str:
     return median if len(values) == 1 else f"{median} ({lowest} to {highest})"
 
 
+def compared(values: Sequence[Sequence[float]]) -> list[str]:
+    """Returns each side's median and range, and then the ratios of the first side's median to the others."""
+    ratios = with_ratios([statistics.median(of_side) for of_side in values])[len(values) :]
+    return [*map(median_and_range, values), *ratios]
+
+
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [f"| {' | '.join(cells)} |" for cells in (head, *rows)]
     return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]])

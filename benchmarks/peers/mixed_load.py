@@ -29,9 +29,12 @@ from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.table import APIS, correlation_id_of, decode_response, encode_request
 
-SETTINGS: Final = {
+AUTHORIZER: Final = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
+}
+SETTINGS: Final = {
+    **AUTHORIZER,
     "broker.session.timeout.ms": "3600000",  # the brokers send no further heartbeats
     "quorate.early.fencing.enable": "false",  # they do not own the ports that they register
 }

@@ -5,6 +5,7 @@ All clusters run throughout. While one is measured, the others get no messages a
 - Each producer writes to all six partitions every 50 ms, or to 12 of 3,000 every 250 ms. It has one message in flight
   for each, so the stall excludes any backlog.
 - Each fault comes at a random moment between two heartbeats. A first crash warms up the JVMs, and does not count.
+- If a run has the fault `crash-in-storm`, its clusters also have simulated brokers, which are idle during other faults.
 - Brokers have a heap of 1 GiB and no optimizing compiler, which would compete for the two cores. With a larger heap, a
   broker may take longer to close its sockets.
 """
@@ -18,10 +19,11 @@ from typing import Final
 import attrs
 import trio
 
+from benchmarks.brokers.steady import SteadyChanges
 from benchmarks.controllers.quorums import Side
 from benchmarks.mixed.report import Rounds, add_round, say
-from benchmarks.stall import producers
-from benchmarks.stall.cluster import CRASH, SILENT, Cluster, open_cluster
+from benchmarks.stall import producers, storm
+from benchmarks.stall.cluster import CRASH, CRASH_IN_STORM, SILENT, Cluster, open_cluster
 from benchmarks.stall.producers import DEFAULT_CLIENTS, TUNED_CLIENTS, Client, Producer
 
 NO_FAULT: Final = "before-fault"
@@ -50,8 +52,12 @@ class Plan:
 class Workload:
     """A cluster with its producers."""
 
-    def __init__(self, name: str, cluster: Cluster, nursery: trio.Nursery, partitions: int) -> None:
+    def __init__(
+        self, name: str, cluster: Cluster, nursery: trio.Nursery, partitions: int, *, has_storm: bool = False
+    ) -> None:
         self.name = name
+        self._has_storm = has_storm
+        self._storm: SteadyChanges | None = None
         self._cluster = cluster
         self._nursery = nursery
         self._partitions = partitions
@@ -61,7 +67,10 @@ class Workload:
 
     async def warm_up(self) -> None:
         """Starts the cluster, and runs a crash that does not count."""
-        await self._cluster.start(self._partitions)
+        await self._cluster.start_controllers()
+        if self._has_storm:
+            self._storm = await self._nursery.start(storm.run_brokers, self._cluster.quorum)
+        await self._cluster.start_brokers(self._partitions)
         await self._cluster.restore()
         await self.add_producers(DEFAULT_CLIENTS)
         await self.restore()
@@ -91,7 +100,17 @@ class Workload:
     async def measure(self, fault: str) -> dict[str, float]:
         """Injects a fault at a random moment between two heartbeats, and returns each producer's stall."""
         await self._cluster.set_guardrail_for(fault)
-        return await self.stalls_during(self._cluster.failed_broker(fault))
+        async with self._in_storm() if fault == CRASH_IN_STORM else contextlib.nullcontext():
+            return await self.stalls_during(self._cluster.failed_broker(fault))
+
+    @contextlib.asynccontextmanager
+    async def _in_storm(self) -> AsyncIterator[None]:
+        assert self._storm is not None
+        began, before = trio.current_time(), self._storm.changes
+        async with self._storm.running():
+            yield
+            rate = (self._storm.changes - before) / (trio.current_time() - began)
+        say(f"{self.name}: the storm had {rate:,.0f} ISR changes a second")
 
     async def stalls_during(self, fault: contextlib.AbstractAsyncContextManager[None]) -> dict[str, float]:
         async with self._writing():
@@ -144,7 +163,9 @@ async def run(
                 side, directory / name, plan.class_path, plan.settings, plan.broker_settings
             )
             cluster, nursery = await stack.enter_async_context(opened)
-            workloads.append(Workload(name, cluster, nursery, partitions))
+            workloads.append(
+                Workload(name, cluster, nursery, partitions, has_storm=CRASH_IN_STORM in plan.times)
+            )
         say(f"{partitions:,} partitions: warming up")
         await _on_all(workloads, Workload.warm_up)
         await _on_all(workloads, Workload.report_idle_cpu)

@@ -1,5 +1,7 @@
 """`benchmarks brokers`: its loads run on real controllers, a failed load is noticed, and its tables are right."""
 
+import socket
+
 import pytest
 import trio
 
@@ -7,13 +9,16 @@ from benchmarks.__main__ import BENCHMARKS, parse
 from benchmarks.brokers import loads, options, report, rounds
 from benchmarks.brokers.loads import LOADS
 from benchmarks.brokers.swarm import Swarm
-from benchmarks.controllers.channel import Channel
+from benchmarks.controllers.brokers import Broker
+from benchmarks.controllers.channel import Channel, Controllers
+from benchmarks.controllers.fetcher import Batch, Fetcher
 from benchmarks.load import LoadFailed
 from benchmarks.options import InvalidOptions
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.raft import FetchRequest
+from quorate.network.ports import LOOPBACK
 
-SMALL = "--sides quorate --brokers 4 --partitions 100 --restarts 2 --seconds 1 --times 1"
+SMALL = "--sides quorate --brokers 6 --partitions 100 --restarts 2 --seconds 0.5 --times 1"
 
 
 def _arguments(words):
@@ -25,18 +30,49 @@ async def test_every_load_completes_on_real_controllers(tmp_path):
     results = await BENCHMARKS["brokers"].run(tmp_path, _arguments(SMALL))
 
     figures = {load: by_side["quorate"][0] for load, by_side in results["loads"].items()}
+    timed = {load: figures.pop(load) for load in ("config-in-storm", "delivery")}
     assert {load: one["units"] for load, one in figures.items()} == {
+        "first-storm": 200,
         "large-storm": 200,
         "small-storm": 200,
-        "config": 10,
-        "producer-ids": 10,
+        "config": 5,
+        "producer-ids": 5,
         "rolling-restart": 2,
-        "idle": 1,
+        "idle": 0.5,
         "cold-start": 1,
     }
-    assert all(one["fetches"] >= 4 for load, one in figures.items() if load != "idle")
-    assert figures["cold-start"]["cpu_s"] > 0
+    assert all(one["fetches"] >= 6 for load, one in figures.items() if load != "idle")
+    assert all(one["cpu_s"] > 0 for one in figures.values())
+    assert figures["large-storm"]["follower_s"] > 0
+    assert 0 < figures["small-storm"]["median_ms"] < figures["small-storm"]["p99_ms"]
+    assert [len(waits) for waits in timed.values()] == [2, 6]
     assert all(f"`{load}`" in BENCHMARKS["brokers"].text(results) for load in LOADS)
+
+
+@pytest.mark.slow
+async def test_brokers_that_listen_before_they_register_are_not_probed_and_fail_the_run(
+    tmp_path, monkeypatch
+):
+    register = Broker.register
+
+    async def register_behind_a_proxy(broker):
+        with socket.create_server((LOOPBACK, broker._listener.port)):
+            await register(broker)
+
+    monkeypatch.setattr(Broker, "register", register_behind_a_proxy)
+    monkeypatch.setattr("benchmarks.brokers.swarm._PROBED_WITHIN_S", 2)
+
+    with pytest.RaisesGroup(pytest.RaisesExc(LoadFailed, match="first probe"), flatten_subgroups=True):
+        await rounds.run(tmp_path, options.plan(_arguments(f"{SMALL} --loads idle")))
+
+
+async def test_a_delivery_ends_at_the_batch_with_the_marker_and_ignores_earlier_ones():
+    fetcher = Fetcher(Controllers({}, 1), [1], "cluster", 101)
+    fetcher._commit([Batch(3, 1, b"marker")])
+    fetcher._commit([Batch(5, 1, b"other")])
+    fetcher._commit([Batch(7, 1, b"other"), Batch(9, 1, b"a marker"), Batch(12, 1, b"other")])
+
+    assert await fetcher.offset_of(b"marker", start=1) == 8
 
 
 @pytest.mark.slow
@@ -88,17 +124,26 @@ async def test_a_cold_start_fails_at_a_timeout_or_a_fence(tmp_path, monkeypatch,
 
 def test_the_tables_have_medians_ranges_and_ratios():
     def side(*cpu_times, compiling_s=0.0):
+        conditions = {"units": 100_000, "fetches": 4_000, "probes": 20, "compiling_s": compiling_s}
         return [
-            {"cpu_s": cpu_s, "compiling_s": compiling_s, "units": 100_000, "fetches": 4_000}
+            {"cpu_s": cpu_s, "follower_s": 1.0, "seconds": 2.0, "p99_ms": 10 * cpu_s, **conditions}
             for cpu_s in cpu_times
         ]
 
-    text = report.tables({"large-storm": {"new": side(3.0, 9.0, 4.0), "kafka": side(8.0, compiling_s=2.0)}})
+    measured = {"new": side(3.0, 9.0, 4.0), "kafka": side(8.0, compiling_s=2.0)}
+    lines = report.tables({"first-storm": measured, "large-storm": measured}).splitlines()
 
-    assert [line for line in text.splitlines() if "large-storm" in line] == [
-        "| `large-storm`, µs for an ISR change | 40.0 (30.0 to 90.0) | 80.0 | 0.50 |",
-        "| `large-storm` | 4,000 (4,000 to 4,000) | 4,000 | 1.00 |",
-        "| `large-storm` | 0 (0 to 0) | 25 |  |",
+    assert lines[2] == (
+        "| `first-storm` | µs for an ISR change, with JIT compilers | 40.0 (30.0 to 90.0) | 100 | 0.40 |"
+    )
+    assert [line for line in lines if "large-storm" in line] == [
+        "| `large-storm` | µs for an ISR change | 40.0 (30.0 to 90.0) | 80.0 | 0.50 |",
+        "| `large-storm` | µs for an ISR change | 10.0 (10.0 to 10.0) | 10.0 | 1.00 |",
+        "| `large-storm` | the whole load, s | 2.0 (2.0 to 2.0) | 2.0 | 1.00 |",
+        "| `large-storm` | AlterPartition, 99th percentile, ms | 40.0 (30.0 to 90.0) | 80.0 | 0.50 |",
+        "| `large-storm` | Fetch requests | 4,000 (4,000 to 4,000) | 4,000 | 1.00 |",
+        "| `large-storm` | probes | 20 (20 to 20) | 20 | 1.00 |",
+        "| `large-storm` | JIT compilers beside the leader's time, % | 0 (0 to 0) | 25 |  |",
     ]
 
 
@@ -107,7 +152,8 @@ def test_the_tables_have_medians_ranges_and_ratios():
     [
         ("--brokers 2", "at least 3"),
         ("--brokers 3", "--restarts must be less"),
-        ("--partitions 70", "a multiple of 50"),
+        ("--kafka 3.9.2", "4.0 or later"),
+        ("--seconds 0", "must be positive"),
         ("--set key", "KEY=VALUE"),
     ],
 )

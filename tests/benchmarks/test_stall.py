@@ -1,5 +1,6 @@
 """The benchmark `stall`: its measure, its check for lost messages, its table, and a short real run."""
 
+import re
 from collections import Counter
 
 import pytest
@@ -85,6 +86,19 @@ async def test_both_producers_recover_from_a_crash_on_both_sides(tmp_path):
         assert setting in (tmp_path / f"6/{side}/broker-101/server.properties").read_text().splitlines()
     logs = "".join(log.read_text() for log in tmp_path.glob("6/quorate/controller-*/server.log"))
     assert "fence broker 103 early" in logs
+
+
+@pytest.mark.full
+async def test_a_broker_is_fenced_early_during_a_storm(tmp_path, capsys):
+    needs("java")
+    needs("mvn")
+    arguments = parse(["stall", "--sides", "quorate", "--partitions", "6", "--faults", "crash-in-storm=1"])
+
+    await options.run(tmp_path, arguments)
+
+    assert re.search(r"the storm had [1-9][\d,]* ISR changes", capsys.readouterr().err)
+    logs = "".join(log.read_text() for log in tmp_path.glob("6/quorate/controller-*/server.log"))
+    assert logs.count("fence broker 103 early") == 2  # the first crash is the warm-up
 
 
 @pytest.mark.full
