@@ -47,7 +47,8 @@ _id_text: Final = Memo(uuid_to_text, small_entry).__getitem__
 
 def type_name(record: AnyRecord | type[AnyRecord]) -> str:
     """Returns Kafka's name of a record type, such as `TOPIC_RECORD` or `KRAFT_VERSION_RECORD`."""
-    return _class_name(record if isinstance(record, type) else type(record))
+    kind: type = record if isinstance(record, type) else type(record)
+    return _class_name(kind)
 
 
 @functools.cache
@@ -106,7 +107,7 @@ def record_line(offset: int, record: AnyRecord, *, reveal: bool = False, topic: 
     `topic` is the name that belongs to the record's topic id.
     """
     if not isinstance(record, OpaqueRecord):
-        layout = _layout(type(record), record.version)
+        layout = _layout_of(record)
         name = "" if topic is None or isinstance(record, TopicRecord) else f"topic={_short(topic)} "
         texts = [
             f"{field}={to_text(value)}"
@@ -160,6 +161,11 @@ class _Layout(NamedTuple):
     """Returns the values of these fields, with a placeholder for each secret."""
 
 
+def _layout_of(record: AnyRecord) -> _Layout:
+    kind: type = type(record)
+    return _layout(kind, record.version)
+
+
 @functools.cache
 def _layout(kind: type[AnyRecord], version: int) -> _Layout:
     fields = tuple(kind.fields_at(version))
@@ -204,7 +210,7 @@ _known_text: Final = Memo(_value_text, _entry_bytes).__getitem__
 def _data(record: AnyRecord, *, reveal: bool = False) -> dict[str, Any]:
     if reveal and isinstance(record, OpaqueRecord):
         return _json_struct(record)
-    layout = _layout(type(record), record.version)
+    layout = _layout_of(record)
     return {
         field: to_json(value)
         for (field, to_json, _), value in zip(layout.fields, layout.values(record), strict=True)
