@@ -58,6 +58,11 @@ def test_an_internal_topic_is_changed_with_a_warning(quorate):
         ("retention.ms=1000", "--add-config retention.ms=-1", None),
         ("retention.ms=1000", "--add-config retention.bytes=5", "retention.bytes falls"),
         ("retention.ms=1000", "--add-config unclean.leader.election.enable=TRUE", "lacks messages"),
+        (
+            "unclean.leader.election.enable=false",
+            "--delete-config unclean.leader.election.enable",
+            "controller's default",
+        ),
         ("message.timestamp.type=LogAppendTime", "--delete-config message.timestamp.type", "expire early"),
         ("retention.ms=1000", "--add-config message.timestamp.type=CreateTime", None),
         ("retention.ms=1000", "--add-config remote.log.delete.on.disable=true", "deletes its messages"),

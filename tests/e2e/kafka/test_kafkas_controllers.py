@@ -46,7 +46,7 @@ _ACL: Final = "--allow-principal User:{name} --topic {name} --operation Read"
 LIVE: Final = (
     Row("topics create --topic {name} --replica-assignment 101", "Created topic {name}"),
     Row("topics alter --topic {name} --partitions 2", "has 2 partitions"),
-    Row("topics list", "{name} +2 ", needs_broker=True),
+    Row("topics list", "{name} +2 "),
     Row("topics describe --topic {name}", "0 +101 +101 +101", needs_broker=True),
     Row("configs alter --topic {name} --add-config retention.ms=1234567", "Altered"),
     Row("configs describe --topic {name}", "retention.ms +1234567"),
@@ -75,7 +75,7 @@ LIVE: Final = (
         needs_broker=True,
     ),
     Row(f"partitions reassign execute {_PLAN}", "Started reassignment of 1", needs_broker=True),
-    Row(f"partitions reassign verify {_PLAN}", "complete", needs_broker=True),
+    Row(f"partitions reassign verify {_PLAN}", "complete"),
     Row("partitions reassign list", "No reassignments"),
     Row(f"partitions reassign cancel {_PLAN}", "(?i)cancel"),
     Row("partitions elect-leaders --election-type preferred --topic {name} --partition 1", "1 needed no"),

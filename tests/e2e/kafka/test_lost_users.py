@@ -87,7 +87,9 @@ async def test_health_names_the_broker_that_has_lost_the_commands_own_user(tmp_p
         await cluster.ready()
 
         at = ("--bootstrap", cluster.login_addresses[101], "--command-config", login)
-        ran = await cluster.try_quorate("cluster", "health", *at)
+        health = await cluster.try_quorate("cluster", "health", *at)
+        wait = await cluster.try_quorate("brokers", "wait", "--id", "102", "--ignore-others", *at)
 
-    assert ran.code == 10, ran.transcript
-    assert "SCRAM users of the cluster are unknown to broker 102: app2." in ran.out
+    for ran in (health, wait):
+        assert ran.code == 10, ran.transcript
+        assert "SCRAM users of the cluster are unknown to broker 102: app2." in ran.transcript

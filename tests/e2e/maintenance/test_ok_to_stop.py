@@ -1,4 +1,4 @@
-"""`cluster ok-to-stop` at brokers and at controllers, while nodes crash. tests/admin/client has its rules."""
+"""`cluster ok-to-stop` at brokers and at controllers, while nodes crash. tests/procedures/health has its rules."""
 
 import functools
 
@@ -86,6 +86,9 @@ async def test_only_a_stop_that_makes_something_worse_is_refused(tmp_path, nodes
             assert (topics_in(document), document["voters"]) == (["orders"], [follower.id])
             await ask(f"--broker 103 --controller {follower.id}", 0)
 
+        waited = (await run(addresses[1], "cluster ok-to-stop --broker 101 --wait --timeout 8")).checked(10)
+        assert "not in sync: broker 103 (down).\nBlocking topics: orders\n" in waited.err
+        assert "blocking topics: orders" in waited.err
         await answer(addresses[1], f"--controller {leader.id} --wait --timeout 3", 10)
         await follower.start()
         await answer(addresses[1], f"--controller {leader.id} --wait --timeout 120", 0)

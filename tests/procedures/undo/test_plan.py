@@ -116,6 +116,9 @@ def test_a_topic_with_another_id_and_its_literal_acls_need_its_name():
     assert len(cluster.plan(earlier, Selection(everything=True, resources=ORDERS)).steps) == 3
 
 
+_UNCLEAN = "unclean.leader.election.enable"
+
+
 @pytest.mark.parametrize(
     ("then", "now", "brokers", "reason"),
     [
@@ -128,6 +131,9 @@ def test_a_topic_with_another_id_and_its_literal_acls_need_its_name():
         ({"retention.bytes": "5"}, {"retention.bytes": None}, [defaults()], "from unlimited to 5"),
         ({}, {"cleanup.policy": "compact"}, [defaults()], "even the last one of a key"),
         ({}, {"cleanup.policy": "compact,delete"}, [defaults()], None),
+        ({}, {_UNCLEAN: "false"}, [defaults()], "if the controller's default is true"),
+        ({}, {_UNCLEAN: "true"}, [defaults()], None),
+        ({_UNCLEAN: "true"}, {_UNCLEAN: None}, [defaults({_UNCLEAN: "true"})], "becomes true"),
         ({}, {"min.insync.replicas": "2"}, [defaults()], "min.insync.replicas falls from 2 to 1"),
         ({}, {"min.insync.replicas": "2"}, [{}], "min.insync.replicas may lower it"),
     ],
