@@ -173,6 +173,8 @@ class DescribeClusterBroker:
     is_fenced: bool = False
     kind: str = own_tag(10_000, "string", default="")
     """The kind of broker, `lightweight` or `kafka`. Kafka nodes leave it empty."""
+    listeners: str = own_tag(10_001, "string", default="")
+    """All of the broker's listeners, as in advertised.listeners, if it has several. Only a controller lists them."""
 
 
 @attrs.frozen(kw_only=True)

@@ -73,6 +73,10 @@ class ClientSettings:
             warn(fault.why for fault in credentials.tls.faults(wall_ms() / 1000))
         return credentials
 
+    def side_securities(self, warn: Warn = ignore) -> dict[Side, ClientSecurity]:
+        """Returns `client_security` of each side that has its own settings."""
+        return {side: settings.client_security(warn) for side, settings in self.by_side.items()}
+
 
 @attrs.frozen(kw_only=True)
 class Access:
@@ -99,6 +103,11 @@ class Access:
             client_id=self.client_id,
             security=self.sides or self.security,
         )
+
+    @property
+    def probe_options(self) -> RequestOptions:
+        """The settings of requests to addresses that may well be unreachable."""
+        return attrs.evolve(self.request_options, timeout_ms=min(self.probe_ms, self.timeout_ms))
 
     @property
     def broker_security(self) -> ClientSecurity:

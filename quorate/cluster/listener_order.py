@@ -5,13 +5,18 @@ leader lists them in hash order and does not say which it uses, so the one at wh
 chosen.
 """
 
+from collections.abc import Sequence
+
 import attrs
 
 from quorate.cluster.access import Access
+from quorate.cluster.broker_listeners import MAX_LISTENERS
 from quorate.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.protocol.raft import DescribeQuorumNode, DescribeQuorumResponse, Listener
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
+from quorate.network.sides import Side
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 
 
 async def with_used_listener_first(
@@ -23,12 +28,11 @@ async def with_used_listener_first(
         return response
     used = leader.listeners[0]
     bootstrap_listener = _bootstrap_listener(session, response, leader)
-    if (
-        bootstrap_listener is not None
-        and bootstrap_listener != used
-        and await _is_kafka_controller(session, bootstrap_listener)
-    ):
-        used = bootstrap_listener
+    if bootstrap_listener is not None:
+        if bootstrap_listener != used and await _is_kafka_controller(session, bootstrap_listener):
+            used = bootstrap_listener
+    elif len(leader.listeners) > 1 and session.has_own_settings(Side.CONTROLLERS):
+        used = await _fitting_kafka_listener(session, leader.listeners[:MAX_LISTENERS]) or used
     return attrs.evolve(response, nodes=tuple(_beginning_with(node, used.name) for node in response.nodes))
 
 
@@ -48,6 +52,18 @@ def _bootstrap_listener(
 async def _is_kafka_controller(session: Access, listener: Listener) -> bool:
     versions = await call_node(Address(listener.host, listener.port), API_VERSIONS, session.request_options)
     return not isinstance(versions, Failure) and versions.is_from_kafka_controller
+
+
+async def _fitting_kafka_listener(session: Access, listeners: Sequence[Listener]) -> Listener | None:
+    """Returns the first listener of a Kafka leader that accepts the controllers' settings.
+
+    ApiVersions does not show that, because a listener with SASL serves it before authentication.
+    """
+    for listener in listeners:
+        address = Address(listener.host, listener.port)
+        if not isinstance(await call_node(address, DESCRIBE_QUORUM, session.probe_options), Failure):
+            return listener if await _is_kafka_controller(session, listener) else None
+    return None
 
 
 def _beginning_with(node: DescribeQuorumNode, name: str) -> DescribeQuorumNode:

@@ -40,7 +40,7 @@ class LeaderUnreachable(NoResponse):
         super().__init__(summary, last.reasons, last.kind)
         self.remedy = (
             "check that the leader is running and reachable at the address in its advertised.listeners,\n"
-            "and use that listener's client settings (--command-config);\n"
+            "and give that listener's client settings with --controller-command-config;\n"
             "or read a node's files (--directory)"
         )
 

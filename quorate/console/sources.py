@@ -392,6 +392,7 @@ class LiveSource(HistorySource):
 
     async def _probe(self, session: Session) -> Document:
         image = self.history.ends().steps[-1].state.image
+        session.note_logged_brokers(image)
         registrations = logged_registrations(image)
         # A broker logs each connection with the wrong security settings, so one that has rejected us is not probed
         # again.

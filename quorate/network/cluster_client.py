@@ -269,6 +269,16 @@ class ClusterClient:
                     self._connections[node.address].pass_over()
             await attempts.pause()
 
+    async def call_controller_or_voter(self, request: Any, timeout_ms: int) -> tuple[Any, Address | None]:
+        """Like `call_controller`, but a Quorate voter of a mixed quorum may serve a read that its Kafka leader lacks.
+
+        Returns the same as `read_from_node_with_leader`.
+        """
+        try:
+            return await self.call_controller(request, timeout_ms), None
+        except NeedsBroker:
+            return await self.read_from_node_with_leader(request, timeout_ms)
+
     async def call_any(self, request: Any, timeout_ms: int) -> Any:
         """Sends a request to any node: the last one that responded, then the others in turn.
 

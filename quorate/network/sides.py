@@ -41,6 +41,8 @@ class Sides[Security]:
         self.own: Final = own
         self._sides: dict[Address, Side] = {}
         self._bootstrap_sides: set[Side] = set()
+        self.broker_listener: str | None = None
+        """The name of the listener that the brokers' own settings fit, once it is known."""
 
     def security_of(self, side: Side | None) -> Security:
         return self._default if side is None else self.own.get(side, self._default)
@@ -81,8 +83,10 @@ class Sides[Security]:
         if address in self._bootstrap:
             return "The address in --bootstrap gets the settings of --command-config" if self.own else None
         side = self._sides.get(address)
+        if side is None:
+            return None
         if side in self.own:
             return f"The {side} get the settings of {side.option}"
-        if side is None or side in self._bootstrap_sides:
+        if side in self._bootstrap_sides:
             return None
         return f"If the {side} need other client settings, add {side.option}"

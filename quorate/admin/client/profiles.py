@@ -1,10 +1,14 @@
-"""Reads and creates profiles. A profile is a named file of client settings, in the format of --command-config."""
+"""Reads and creates profiles. A profile is a named file of client settings, in the format of --command-config.
+
+Keys that begin with `brokers.` or `controllers.` are the settings of that side. Each of these parts stands alone, like
+the file of an option.
+"""
 
 import os
 import pathlib
 import re
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import attrs
@@ -26,10 +30,12 @@ from quorate.metadata.path_checks import is_file
 from quorate.metadata.reporting import Warn
 from quorate.network.security import jaas
 from quorate.network.security.login_entries import JAAS_KEY
+from quorate.network.sides import Side
 from quorate.server.config import files, jaas_file
-from quorate.server.config.settings import InvalidSettings, RawSettings, SettingProblem
+from quorate.server.config.settings import InvalidSettings, RawSettings, SettingProblem, Text
 
 ADDRESS_KEYS: Final = ("bootstrap.servers", "bootstrap.controllers")
+_NOT_BY_SIDE: Final = (*ADDRESS_KEYS, "client.id", "default.api.timeout.ms")
 _EMBEDDED_SECRET: Final = re.compile(r"(password|secret|jaas\.config|\.key)\s*=|:[^/\s]*@", re.IGNORECASE)
 
 
@@ -39,22 +45,27 @@ class Profile:
 
     path: pathlib.Path
     raw: RawSettings = attrs.field(repr=False)
+    by_side: Mapping[Side, RawSettings] = attrs.field(repr=False)
 
     def client_settings(self, warn: Warn) -> ClientSettings:
         """Validates the settings. Raises `InvalidSettings`, which lists all errors."""
         warn(self.warnings())
-        return _client_settings(self.raw, warn)
+        by_side = {side: _client_settings(raw, warn) for side, raw in self.by_side.items()}
+        return attrs.evolve(_client_settings(self.raw, warn), by_side=by_side)
 
     def shown(self) -> dict[str, str | None]:
         """Returns the settings, with None for each value that may be a secret. Placeholders are not resolved."""
-        return {key: text.value.strip() if is_public(key) else None for key, text in self.raw.texts.items()}
+        return {
+            prefix + key: text.value.strip() if is_public(key) else None
+            for prefix, key, text in _prefixed(self.raw, self.by_side)
+        }
 
     def warnings(self) -> Iterator[str]:
         shown = self.shown()
         if None in shown.values() and self.path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
             yield f"other users have access to the credentials of a profile; run `chmod 600 {quote(self.path)}`"
         if all(map(shown.get, ADDRESS_KEYS)):
-            yield f"{self.path}: only bootstrap.servers is used; give the controllers a profile of their own"
+            yield f"{self.path}: only bootstrap.servers is used; the controllers are discovered from there"
 
 
 def read(name: str) -> Profile:
@@ -74,17 +85,59 @@ def read(name: str) -> Profile:
             why="another address in it would receive your commands and credentials",
             remedy=f"check its content, then run `chmod 600 {quote(path)}`",
         )
-    raw = files.read(path)
-    _reject_misplaced_secrets(raw)
+    raw, by_side = _split(files.read(path))
+    for part in (raw, *by_side.values()):
+        _reject_misplaced_secrets(part)
 
     def absolute(_key: str, relative: str) -> str:
         return relative if relative.startswith("${") else os.path.join(path.parent, relative)
 
-    return Profile(path, with_paths(raw, absolute))
+    by_side = {side: with_paths(part, absolute) for side, part in by_side.items()}
+    return Profile(path, with_paths(raw, absolute), by_side)
 
 
-def create(name: str, raw: RawSettings, warn: Warn, *, replace: bool) -> Profile:
-    """Validates client settings, and stores them as a profile, in the form that `for_saving` gives them."""
+def create(
+    name: str, raw: RawSettings, side_files: Mapping[Side, RawSettings], warn: Warn, *, replace: bool
+) -> Profile:
+    """Validates client settings, and stores them as a profile. A side's keys in `raw` override those of its file."""
+    raw, by_side = _split(raw)
+    for side, file in side_files.items():
+        overrides = by_side[side].texts if side in by_side else {}
+        by_side[side] = attrs.evolve(file, texts={**file.texts, **overrides})
+    raw, settings = _prepared(raw, warn)
+    if settings.servers is None:
+        raise WrongUsage("A profile needs an address.", remedy="add --bootstrap HOST:PORT")
+    for side, part in by_side.items():
+        part, _ = _prepared(part, warn)
+        texts = {key: text for key, text in part.texts.items() if key not in _NOT_BY_SIDE}
+        # Without any key, the side would get the settings of the bootstrap servers.
+        by_side[side] = attrs.evolve(part, texts={"security.protocol": Text("PLAINTEXT", part.file), **texts})
+    content = properties_text({prefix + key: text.value for prefix, key, text in _prefixed(raw, by_side)})
+    return Profile(profile_files.write(name, content, replace=replace), raw, by_side)
+
+
+def _split(raw: RawSettings) -> tuple[RawSettings, dict[Side, RawSettings]]:
+    """Returns the settings without a side's prefix, and those of each side that has any."""
+    by_side = {}
+    for side in Side:
+        prefix = f"{side}."
+        texts = {key.removeprefix(prefix): text for key, text in raw.texts.items() if key.startswith(prefix)}
+        if texts:
+            by_side[side] = RawSettings(file=raw.file, texts=texts)
+            rest = {key: text for key, text in raw.texts.items() if not key.startswith(prefix)}
+            raw = attrs.evolve(raw, texts=rest)
+    return raw, by_side
+
+
+def _prefixed(raw: RawSettings, by_side: Mapping[Side, RawSettings]) -> Iterator[tuple[str, str, Text]]:
+    """Yields each setting's prefix in the profile's file, its key and its value."""
+    for prefix, part in (("", raw), *((f"{side}.", part) for side, part in by_side.items())):
+        for key, text in part.texts.items():
+            yield prefix, key, text
+
+
+def _prepared(raw: RawSettings, warn: Warn) -> tuple[RawSettings, ClientSettings]:
+    """Validates one part of a new profile, and returns it in the form that `for_saving` gives it."""
     saved = for_saving(raw, _examine, is_node=False)
     for key, text in raw.texts.items():
         if key in saved.dropped:
@@ -98,12 +151,9 @@ def create(name: str, raw: RawSettings, warn: Warn, *, replace: bool) -> Profile
     if flags := [problem for problem in saved.problems if problem.key.startswith("-D")]:
         raise InvalidSettings(flags)
     settings = _client_settings(raw, warn)
-    if settings.servers is None:
-        raise WrongUsage("A profile needs an address.", remedy="add --bootstrap HOST:PORT")
     settings.client_security(warn)  # reads the certificates
     warn(saved.warnings)
-    content = properties_text({key: text.value for key, text in raw.texts.items()})
-    return Profile(profile_files.write(name, content, replace=replace), raw)
+    return raw, settings
 
 
 def _client_settings(raw: RawSettings, warn: Warn) -> ClientSettings:

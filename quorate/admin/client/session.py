@@ -15,6 +15,7 @@ import trio
 from quorate.admin.error_translation import belongs_to_ensemble
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
 from quorate.cluster.access import Access
+from quorate.cluster.broker_listeners import with_fitting_listeners
 from quorate.cluster.node_client import (
     API_VERSIONS,
     CLIENT_ID,
@@ -27,7 +28,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, DescribeClusterResponse
 from quorate.metadata.reporting import Reporter
 from quorate.network.addresses import Address
-from quorate.network.cluster_client import NeedsBroker, NoResponse, open_client
+from quorate.network.cluster_client import NoResponse, open_client
 from quorate.network.connection import ClientSecurity, Plaintext
 from quorate.network.failures import CallFailed, Failure
 from quorate.network.sides import Side, Sides
@@ -54,8 +55,6 @@ class Session(Access):
         """Returns the DescribeCluster response, and whether it lists fenced brokers, which Kafka 3.9 cannot."""
         try:
             return await self.read(DescribeClusterRequest(include_fenced_brokers=True)), True
-        except NeedsBroker:
-            raise
         except RequestRejected:
             return await self.read(DescribeClusterRequest()), False
 
@@ -74,11 +73,8 @@ class Session(Access):
 
     async def read[Response](self, request: Request[Response]) -> Response:
         """Sends a request to any node, and returns its response. Warns if that node knows no active controller."""
-        response: Response
         response, leaderless = await self.client.read_from_node_with_leader(request, self.timeout_ms)
-        if leaderless:
-            self.reporter.warn([f"{leaderless} {_LEADERLESS}"])
-        return response
+        return cast(Response, await self._finished(response, leaderless))
 
     async def write[Response](self, request: Request[Response]) -> Response:
         """Sends a request to the active controller, directly or through a broker, and returns its response.
@@ -86,10 +82,15 @@ class Session(Access):
         Reads use this too if they should see the latest changes, because other nodes may lag. That is no guarantee
         through a Kafka broker, which answers reads such as Metadata itself.
         """
-        try:
-            return cast(Response, await self.client.call_controller(request, self.timeout_ms))
-        except NeedsBroker:  # a read that a Kafka leader lacks; in a mixed quorum, a Quorate voter serves it
-            return await self.read(request)
+        response, leaderless = await self.client.call_controller_or_voter(request, self.timeout_ms)
+        return cast(Response, await self._finished(response, leaderless))
+
+    async def _finished(self, response: Any, leaderless: Address | None) -> Any:
+        if leaderless:
+            self.reporter.warn([f"{leaderless} {_LEADERLESS}"])
+        if isinstance(response, DescribeClusterResponse):
+            return await with_fitting_listeners(self, response)
+        return response
 
 
 async def call_nodes(

@@ -8,9 +8,10 @@ from typing import Annotated, Any, Final
 import attrs
 import typer
 
-from quorate.admin.client.config_impact import broker_config_impact, topic_config_impact
+from quorate.admin.client.config_impact import broker_addresses, broker_config_impact, topic_config_impact
 from quorate.admin.client.configs import resources_request
 from quorate.admin.client.partitions import ALL_TOPICS, NO_TOPICS
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text import parsing, value_warnings
@@ -46,6 +47,7 @@ from quorate.metadata.protocol.configs import (
 )
 from quorate.metadata.reporting import Warn
 from quorate.network.addresses import Address
+from quorate.network.sides import Side
 from quorate.server.config.files import credential_warnings, read
 
 app = command_group("Describe and alter dynamic configs.")
@@ -226,6 +228,8 @@ async def _describe[Kept](
     if any(entity.type is ResourceType.BROKER and entity.name for entity in entities):
         view = await session.client.describe(session.timeout_ms)
         brokers = {str(node.id): node.address for node in view.nodes}
+        if session.has_own_settings(Side.BROKERS):  # which may fit another listener
+            brokers |= await broker_addresses(ClusterReader(session))
     results: dict[_Entity, Kept] = {}
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
     if any(entity.type is ResourceType.BROKER and entity.name for entity in elsewhere):

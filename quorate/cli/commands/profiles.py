@@ -14,11 +14,12 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural, printable
 from quorate.cli.terminal.impact import DryRunOption, show_dry_run
 from quorate.cli.terminal.make_command import offline_command
-from quorate.cli.terminal.options import command_group
+from quorate.cli.terminal.options import BrokerConfigOption, ControllerConfigOption, command_group
 from quorate.cli.terminal.output import Printer
 from quorate.cli.terminal.target import PROFILE_VARIABLE
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.explained import ExplainedError
+from quorate.network.sides import Side
 from quorate.server.config import files
 from quorate.server.config.settings import RawSettings, Text
 
@@ -48,6 +49,8 @@ def create_profile(
             "--command-config", metavar="FILE", help="Client settings to copy, such as TLS and SASL."
         ),
     ] = None,
+    broker_config: BrokerConfigOption = None,
+    controller_config: ControllerConfigOption = None,
     pairs: Annotated[
         list[str] | None,
         typer.Option("--set", metavar="KEY=VALUE", help="A client setting; may be repeated."),
@@ -73,7 +76,10 @@ def create_profile(
     raw = RawSettings.of({}, "--set") if command_config is None else files.read(command_config)
     replaced = () if given.keys().isdisjoint(profiles.ADDRESS_KEYS) else profiles.ADDRESS_KEYS
     copied = {key: text for key, text in raw.texts.items() if key not in replaced}
-    profile = profiles.create(name, attrs.evolve(raw, texts=copied | given), printer.warn, replace=replace)
+    paths = {Side.BROKERS: broker_config, Side.CONTROLLERS: controller_config}
+    side_files = {side: files.read(path) for side, path in paths.items() if path is not None}
+    raw = attrs.evolve(raw, texts=copied | given)
+    profile = profiles.create(name, raw, side_files, printer.warn, replace=replace)
     printer.warn(profile.warnings())
     printer.show(
         _document(profile),

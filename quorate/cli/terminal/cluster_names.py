@@ -20,6 +20,7 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.path_checks import is_file
 from quorate.metadata.protocol.configs import ListConfigResourcesRequest
 from quorate.metadata.reporting import CollectedWarnings, ignore
+from quorate.network.sides import Side
 
 TIMEOUT_S: Final = 2.0
 _SAFE_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")
@@ -67,15 +68,16 @@ async def brokers(session: Session) -> list[str]:
 
 
 async def _query_cluster(query: _Query, values: Mapping[str, str]) -> list[str]:
-    file = pathlib.Path(values["--command-config"]) if "--command-config" in values else None
-    if file is not None and not is_file(file):  # such as /dev/stdin, which would take the user's keystrokes
-        return []
-    common = {
-        "bootstrap": values.get("--bootstrap"),
-        "profile": values.get("--profile"),
-        "command_config": file,
+    files = {
+        connection.parameter_of(option): pathlib.Path(values[option]) if option in values else None
+        for option in ("--command-config", *(side.option for side in Side))
     }
-    servers, settings = connection.resolve(connection.target_of(common), file, ignore)
+    # A file such as /dev/stdin would take the user's keystrokes.
+    if not all(map(is_file, filter(None, files.values()))):
+        return []
+    common = {"bootstrap": values.get("--bootstrap"), "profile": values.get("--profile"), **files}
+    servers, settings = connection.resolve(connection.target_of(common), files["command_config"], ignore)
+    settings = connection.with_side_options(settings, common, ignore)
     connection.reject_forgotten_profile(common, servers, settings)
     async with open_session(
         servers,
@@ -83,5 +85,6 @@ async def _query_cluster(query: _Query, values: Mapping[str, str]) -> list[str]:
         timeout_ms=int(TIMEOUT_S * 1000),
         client_id=settings.client_id,
         security=settings.client_security(),
+        by_side=settings.side_securities(),
     ) as session:
         return await query(session)

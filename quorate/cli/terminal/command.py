@@ -105,7 +105,7 @@ async def command_session(
         timeout_ms=timeout_ms(common["timeout"], settings.timeout_ms),
         client_id=settings.client_id,
         security=settings.client_security(printer.warn),
-        by_side={side: own.client_security(printer.warn) for side, own in settings.by_side.items()},
+        by_side=settings.side_securities(printer.warn),
     ) as session:
         try:
             yield CommandSession(

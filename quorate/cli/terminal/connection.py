@@ -44,14 +44,17 @@ def resolve(
         WrongUsage: no cluster is given, its address is invalid, or the profile does not exist.
     """
     settings = settings_in(command_config, warn)
+    servers = None
+    if target.bootstrap is not None:
+        with option_value("--bootstrap", remedy="give HOST:PORT of each server, comma-separated"):
+            servers = parse_servers(target.bootstrap) or (parse_server(target.bootstrap),)
     if target.profile is not None:
-        settings = _with_profile(target.profile, target.bootstrap, settings if command_config else None, warn)
+        settings = _with_profile(target.profile, servers, settings if command_config else None, warn)
     if defaults is not None:
         security = defaults.security if settings.security is None else settings.security
         settings = attrs.evolve(settings, servers=settings.servers or defaults.servers, security=security)
-    if target.bootstrap is not None:
-        with option_value("--bootstrap", remedy="give HOST:PORT of each server, comma-separated"):
-            return parse_servers(target.bootstrap) or (parse_server(target.bootstrap),), settings
+    if servers is not None:
+        return servers, settings
     if settings.servers is None:
         raise NoClusterGiven(
             "No cluster given.",
@@ -68,8 +71,13 @@ def with_side_options(settings: ClientSettings, common: Mapping[str, Any], warn:
     return attrs.evolve(settings, by_side={**settings.by_side, **typed})
 
 
+def parameter_of(option: str) -> str:
+    """Returns the key of a common option's value."""
+    return option.removeprefix("--").replace("-", "_")
+
+
 def _side_files(common: Mapping[str, Any]) -> dict[Side, pathlib.Path]:
-    files = {side: common.get(side.option.removeprefix("--").replace("-", "_")) for side in Side}
+    files = {side: common.get(parameter_of(side.option)) for side in Side}
     return {side: file for side, file in files.items() if file is not None}
 
 
@@ -93,10 +101,10 @@ def reject_forgotten_profile(
     common: Mapping[str, Any], servers: tuple[Address, ...], settings: ClientSettings
 ) -> None:
     """Raises `WrongUsage` if the profile in the environment would give its password or token to another server."""
-    sasl = settings.security.sasl if settings.security else None
-    sends_secret = sasl is not None and sasl.mechanism in ("PLAIN", "OAUTHBEARER")
+    typed = _side_files(common)
+    inherited = [settings, *(own for side, own in settings.by_side.items() if side not in typed)]
     if (
-        sends_secret
+        any(map(_sends_secret, inherited))
         and (name := _inherited_profile(common))
         and not set(servers) <= set(settings.servers or ())
     ):
@@ -105,6 +113,11 @@ def reject_forgotten_profile(
             why=f"{PROFILE_VARIABLE} names that profile, so this server would get its password or token",
             remedy=f"for the same cluster, add --profile {name}. For another one, unset {PROFILE_VARIABLE}",
         )
+
+
+def _sends_secret(settings: ClientSettings) -> bool:
+    sasl = settings.security.sasl if settings.security else None
+    return sasl is not None and sasl.mechanism in ("PLAIN", "OAUTHBEARER")
 
 
 def _inherited_profile(common: Mapping[str, Any]) -> str | None:
@@ -122,9 +135,9 @@ def forgotten_profile_warnings(common: Mapping[str, Any]) -> list[str]:
 
 
 def _with_profile(
-    name: str, bootstrap: str | None, override: ClientSettings | None, warn: Warn
+    name: str, bootstrap: tuple[Address, ...] | None, override: ClientSettings | None, warn: Warn
 ) -> ClientSettings:
-    """Returns a profile's settings, or its servers with the settings of --command-config."""
+    """Returns a profile's settings, or its servers and its sides' settings with those of --command-config."""
     from quorate.admin.client import profiles  # slow, as in `settings_in`
 
     try:
@@ -135,7 +148,10 @@ def _with_profile(
         raise
     settings = profile.client_settings(warn)
     if bootstrap is not None:
-        return override or settings
+        # With other servers and other credentials, the command may well be meant for another cluster.
+        if override is not None and not set(bootstrap) <= set(settings.servers or ()):
+            return override
+        return attrs.evolve(override or settings, by_side=settings.by_side)
     if settings.servers is None:
         raise WrongUsage(
             f"The profile {name} has no address.",
@@ -147,4 +163,4 @@ def _with_profile(
             f"The profile {name} and --command-config name different servers.",
             remedy=f"choose the servers with --bootstrap, or use the file without --profile and {PROFILE_VARIABLE}",
         )
-    return attrs.evolve(override or settings, servers=settings.servers)
+    return attrs.evolve(override or settings, servers=settings.servers, by_side=settings.by_side)

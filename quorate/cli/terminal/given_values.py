@@ -14,7 +14,8 @@ from quorate.cli.terminal.tokens import Token, Unparsable, UsageError, tokenize
 from quorate.metadata.explained import ExplainedError
 
 _LAST_VALUE_WINS: Final = frozenset({
-    "--bootstrap", "--command-config", "--broker-command-config", "--zookeeper", "--zookeeper-config",
+    "--bootstrap", "--command-config", "--broker-command-config", "--controller-command-config",
+    "--zookeeper", "--zookeeper-config",
     "--timeout", "--session-timeout", "--output", "--log-format",
     "--name", "--keep", "--fallback-directory",  # of `snapshot rotate`, which quorate-backup@.service wraps
 })  # fmt: skip

@@ -26,6 +26,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.configs import DescribeConfigsResponse
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
+from quorate.network.sides import Side
 from quorate.server.observations import NODE_REPORT
 
 
@@ -69,6 +70,7 @@ async def ask_voters(session: Session, report: VoterReport) -> list[DescribedNod
 
 async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[DescribedNode]:
     """Asks all these nodes concurrently. A node that does not respond is in the result, with the reason."""
+    session.note_side(Side.CONTROLLERS, addresses.values())
     options = session.request_options
     versions = await call_nodes({id: (address, API_VERSIONS) for id, address in addresses.items()}, options)
     requests = {

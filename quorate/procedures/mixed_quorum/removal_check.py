@@ -18,6 +18,7 @@ import trio
 from quorate.admin.client.live_image import committed_image
 from quorate.admin.client.quorum_voters import Step, VoterReport, registered_controllers
 from quorate.admin.client.session import Session, call_nodes
+from quorate.cluster.broker_listeners import logged_addresses
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.controller.mixed.compared_settings import AUTO_JOIN, settings_request
 from quorate.controller.wording import listed
@@ -32,6 +33,7 @@ from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.network.addresses import Address, is_wildcard, parse_server
 from quorate.network.connection import Failure
+from quorate.network.sides import Side
 
 _SERVERS: Final = "controller.quorum.bootstrap.servers"
 _VOTERS: Final = "controller.quorum.voters"
@@ -180,6 +182,7 @@ async def _servers_reaching(
     """Returns the servers at which one of these voters responds. Kafka controllers do not identify themselves."""
     confirmed = []
     undecided = sorted(servers, key=str)[:_MAX_CONCURRENT_REQUESTS]
+    session.note_side(Side.CONTROLLERS, undecided)
     options = attrs.evolve(session.request_options, lookup_ms=int(_LOOKUP_TIMEOUT_S * 1000))
     for _ in range(_CONNECTIONS_PER_SERVER):
         responses = await call_nodes({server: (server, API_VERSIONS) for server in undecided}, options)
@@ -290,10 +293,7 @@ async def _broker_addresses(session: Session) -> dict[int, Address] | None:
         trio.move_on_after(session.timeout_ms / 1000),
         contextlib.suppress(ExplainedError, ReplayError, CorruptBatch, MalformedRecord),
     ):
-        brokers = (await committed_image(session)).cluster.brokers.values()
-        return {
-            broker.id: Address(first.host, first.port) for broker in brokers for first in broker.listeners[:1]
-        }
+        return await logged_addresses(session, await committed_image(session))
     return None
 
 

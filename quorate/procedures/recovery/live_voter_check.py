@@ -30,7 +30,7 @@ from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.records import Voter
 from quorate.metadata.reporting import Reporter
 from quorate.network.addresses import Address
-from quorate.network.connection import Failure
+from quorate.network.connection import ClientSecurity, Failure
 from quorate.network.security.tls import TlsConfigError
 from quorate.procedures.recovery.new_quorum import Restoration
 from quorate.procedures.recovery.old_voters import voters_of
@@ -115,7 +115,7 @@ class LiveVoterCheck:
                 [server.address for server in started],
                 reporter=self.reporter,
                 timeout_ms=_LEADER_TIMEOUT_MS,
-                security=options.security,
+                security=self._security(),
             ) as session:
                 image = await committed_image(session)
                 _, quorum = await describe_quorum(session, _LEADER_TIMEOUT_MS)
@@ -159,10 +159,12 @@ class LiveVoterCheck:
         return any(is_quorum_of(server.quorum_name, cluster_id) for cluster_id in cluster_ids)
 
     def _options(self) -> RequestOptions:
+        return RequestOptions(timeout_ms=_TIMEOUT_MS, security=self._security())
+
+    def _security(self) -> ClientSecurity | None:
         with contextlib.suppress(TlsConfigError):  # the key stores may not be installed yet
-            security = NodeCertificates(self.node).client_security()
-            return RequestOptions(timeout_ms=_TIMEOUT_MS, security=security)
-        return RequestOptions(timeout_ms=_TIMEOUT_MS)
+            return NodeCertificates(self.node).client_security()
+        return None
 
 
 async def check_live_members(config: MemberConfig, cluster_id: str, answers: Answers) -> None:

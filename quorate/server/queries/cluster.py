@@ -16,6 +16,7 @@ from quorate.metadata.protocol.cluster import (
     DescribeClusterRequest,
     DescribeClusterResponse,
 )
+from quorate.network.addresses import Address
 from quorate.server.queries.operations import operations_on_cluster
 from quorate.server.queries.viewpoint import (
     NO_NODE,
@@ -31,6 +32,7 @@ from quorate.server.queries.viewpoint import (
 BROKERS: Final = 1
 CONTROLLERS: Final = 2
 """Kafka's endpoint types."""
+_MAX_LISTENERS_TEXT: Final = 4096
 
 
 def describe_cluster_response(
@@ -94,6 +96,7 @@ def _described(
                 rack=node.rack,
                 is_fenced=node.fenced,
                 kind=node.kind,
+                listeners=_listeners_text(node),
             )
             for node in nodes
         ),
@@ -101,6 +104,15 @@ def _described(
         if with_operations
         else AUTHORIZED_OPERATIONS_OMITTED,
     )
+
+
+def _listeners_text(node: VisibleNode) -> str:
+    if len(node.listeners) < 2:
+        return ""
+    text = ",".join(
+        f"{listener.name}://{Address(listener.host, listener.port)}" for listener in node.listeners
+    )
+    return text if len(text) <= _MAX_LISTENERS_TEXT else ""
 
 
 def _error_response(code: ErrorCode, why: str) -> DescribeClusterResponse:

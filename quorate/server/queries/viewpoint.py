@@ -53,6 +53,8 @@ class VisibleNode:
     fenced: bool = False
     kind: str = ""
     """The kind of a broker, as DescribeCluster names it."""
+    listeners: tuple[BrokerEndpoint, ...] = ()
+    """A broker's listeners, at a controller. The client's own listener does not show which of them it can use."""
 
 
 def visible_endpoint(broker: BrokerRegistration, viewpoint: Viewpoint) -> BrokerEndpoint | None:
@@ -80,6 +82,7 @@ def visible_brokers(
                     rack=broker.rack,
                     fenced=broker.fenced,
                     kind="lightweight" if broker.is_lightweight else "kafka",
+                    listeners=tuple(broker.listeners) if isinstance(viewpoint, AtController) else (),
                 )
             )
     return tuple(nodes)

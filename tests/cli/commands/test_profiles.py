@@ -249,3 +249,78 @@ def test_profile_in_the_environment_gives_no_password_to_another_address(tmp_pat
             other.accept()
         assert run(f"{line} --profile plain").code == 3
         assert run("topics list --timeout 0.2 --bootstrap 127.0.0.1:1").code == 3
+
+
+_PLAIN = _SECURE.replace("SCRAM-SHA-256", "PLAIN").replace("scram.Scram", "plain.Plain")
+
+
+def mechanisms_by_side(**common):
+    """Returns the SASL mechanism of the bootstrap servers, and of each side that has its own settings."""
+    common = {"bootstrap": None, "profile": None, "command_config": None, **common}
+    _, settings = connection.resolve(connection.target_of(common), common["command_config"], ignore)
+    settings = connection.with_side_options(settings, common, ignore)
+    parts = {"bootstrap": settings, **settings.by_side}
+    return {name: part.security.sasl and part.security.sasl.mechanism for name, part in parts.items()}
+
+
+def test_a_profile_stores_each_sides_settings_and_hides_their_secrets(folder, tmp_path):
+    (tmp_path / "plain").write_text(f"{_PLAIN}bootstrap.servers=other:1\n")
+    (tmp_path / "empty").touch()
+    sides = "--broker-command-config plain --controller-command-config empty"
+    created = run(f"profiles create two --bootstrap a:1 --command-config secure {sides} --json").checked()
+
+    assert mechanisms_by_side(profile="two") == {
+        "bootstrap": "SCRAM-SHA-256",
+        "brokers": "PLAIN",
+        "controllers": None,
+    }
+    shown = {
+        setting["key"]: setting["value"] for setting in created.json()["settings"] if "s.s" in setting["key"]
+    }
+    assert shown == {
+        "brokers.security.protocol": "SASL_PLAINTEXT",
+        "brokers.sasl.mechanism": "PLAIN",
+        "brokers.sasl.jaas.config": None,
+        "controllers.security.protocol": "PLAINTEXT",
+    }
+    assert "hunter2" not in run("profiles describe two").checked().output
+    run(f"profiles create copy --command-config {folder}/two.properties").checked()
+    assert (folder / "copy.properties").read_text() == (folder / "two.properties").read_text()
+
+
+def test_a_sides_keys_are_validated_and_its_paths_start_at_the_profile(folder):
+    run("profiles create bad --bootstrap a:1 --set controllers.security.protocol=TLS").checked(1)
+    (folder / "edited.toml").write_text(
+        '"bootstrap.servers"="a:1"\n[controllers]\nssl.truststore.location="ca.pem"\n'
+    )
+    assert profiles.read("edited").shown()["controllers.ssl.truststore.location"] == f"{folder}/ca.pem"
+
+
+def test_each_option_replaces_its_part_of_a_profile(tmp_path):
+    plain = tmp_path / "plain"
+    plain.write_text(_PLAIN)
+    run("profiles create two --bootstrap a:1 --controller-command-config secure").checked()
+
+    assert mechanisms_by_side(profile="two", controller_command_config=plain) == {
+        "bootstrap": None,
+        "controllers": "PLAIN",
+    }
+    replaced = {"bootstrap": "PLAIN", "controllers": "SCRAM-SHA-256"}
+    assert mechanisms_by_side(profile="two", command_config=plain) == replaced
+    assert mechanisms_by_side(profile="two", command_config=plain, bootstrap="a:1") == replaced
+    assert mechanisms_by_side(profile="two", command_config=plain, bootstrap="b:2") == {"bootstrap": "PLAIN"}
+
+
+def test_profile_in_the_environment_gives_no_sides_password_to_another_cluster(tmp_path, monkeypatch):
+    (tmp_path / "plain").write_text(_PLAIN)
+    run("profiles create two --bootstrap a:1 --broker-command-config plain").checked()
+    monkeypatch.setenv("QUORATE_PROFILE", "two")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        line = f"topics list --timeout 0.1 --bootstrap 127.0.0.1:{closed.getsockname()[1]}"
+        assert "add --profile two" in run(line).checked(2).err
+
+
+def test_a_hint_repeats_the_settings_of_both_sides():
+    options = "--bootstrap a:1 --broker-command-config b --controller-command-config c"
+    assert f"`quorate cluster health {options}`" in run(f"cluster status {options}").err

@@ -20,6 +20,7 @@ BLANK = (" ", "\t\r\n", "\xa0")
 COMMAS = (",", " , ,")
 LAST_VALUE_WINS = {
     "--bootstrap", "--zookeeper", "--command-config", "--broker-command-config", "--zookeeper-config",
+    "--controller-command-config",
     "--timeout", "--session-timeout", "--output", "--log-format", "--name", "--keep", "--fallback-directory",
 }  # fmt: skip
 RESOURCES = {"--topic", "--group", "--transactional-id", "--delegation-token", "--user-principal"}

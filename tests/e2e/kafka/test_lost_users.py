@@ -41,7 +41,7 @@ async def test_health_reports_lost_users_until_they_are_repaired(tmp_path, kind)
 
         await users(*_UNSAFE_ROTATION)
         loop = await Operator(cluster, cluster.bootstrap).run_loop([], [broker])
-        assert "unknown to broker 101: app2." in loop.checked(1).out
+        assert "unknown to broker 101: app2." in loop.checked(10).out
         for address in (cluster.bootstrap, cluster.bootstrap_controllers):
             expected = ("users", "SCRAM users of the cluster are unknown to broker 101: app2.")
             assert await problems(address) == (10, [expected])

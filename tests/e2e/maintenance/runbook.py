@@ -48,11 +48,13 @@ class Operator:
 
     request_timeout_ms = 30_000
 
-    def __init__(self, cluster: Cluster, bootstrap: str) -> None:
-        self._cluster, self._bootstrap = cluster, bootstrap
+    def __init__(self, cluster: Cluster, bootstrap: str | None = None, *, profile: str | None = None) -> None:
+        """With a `profile`, the loop's commands get no option at all."""
+        self._cluster, self._bootstrap, self._profile = cluster, bootstrap, profile
         self.restarted: list[int] = []
         """The nodes that the last loop has restarted."""
-        self._options = ("--bootstrap", bootstrap, "--timeout", cluster.within_s)
+        target = ("--profile", profile) if profile else ("--bootstrap", bootstrap)
+        self._options = (*target, "--timeout", cluster.within_s)
 
     async def run(self, *words: object) -> Any:
         """Returns the JSON of a command that must succeed."""
@@ -66,14 +68,18 @@ class Operator:
         settings = cluster.directory / "client.properties"
         settings.write_text(f"default.api.timeout.ms={self.request_timeout_ms}\n")
         trial = "yes" if controllers and controllers[0].kind is Kind.QUORATE else ""
+        target = (
+            f"QUORATE_PROFILE={self._profile}" if self._profile else f"QUORATE_BOOTSTRAP={self._bootstrap}"
+        )
+        options = "" if self._profile else f"--command-config {settings.name}"
         script = f"""
-            export QUORATE_BOOTSTRAP={self._bootstrap}
+            export {target}
             controllers=({" ".join(str(node.id) for node in controllers)})
             brokers=({" ".join(str(node.id) for node in brokers)})
             trial={trial}
             exec 3>&1 >loop.log 2>&1
             restart() {{ echo "$2" >&3; read -r; }}
-            quorate() {{ {shlex.join(cluster.quorate_launcher)} "$@" --command-config {settings.name} </dev/null; }}
+            quorate() {{ {shlex.join(cluster.quorate_launcher)} "$@" {options} </dev/null; }}
             {printed_loop()}"""
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         self.restarted = []

@@ -7,14 +7,14 @@ import pytest
 from tests.e2e.maintenance.runbook import printed_blocks, printed_loop
 
 
-def steps(settings, problem="brokers"):
-    """Returns the loop's restarts and moves, and its exit code. `cluster health` reports a problem of this kind."""
+def steps(settings, lost_users_at=None):
+    """Returns the loop's restarts and moves, and its exit code. `brokers wait` fails for a broker with lost users."""
     script = f"""
         {settings}
         restart() {{ echo "$2" >&2; }}
         quorate() {{
           if [[ $2 == move-leader ]]; then echo "lead-$3" >&2; fi
-          if [[ $2 == health ]]; then echo '"kind": "{problem}",'; return 10; fi
+          if [[ "$2 ${{4-}}" == "wait {lost_users_at}" ]]; then return 10; fi
         }}
         {printed_loop()}"""
     ran = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False, timeout=60)
@@ -35,11 +35,11 @@ def test_the_first_restarted_voter_leads_once_a_majority_has_restarted(controlle
 
 
 @pytest.mark.parametrize("options", ["", "set -euo pipefail"])
-def test_only_lost_users_end_the_loop_whatever_the_shells_options(options):
+def test_lost_users_end_the_loop_whatever_the_shells_options(options):
     settings = f"controllers=() brokers=(101 102) trial=yes; {options}"
 
-    assert steps(settings, problem="users") == ("101", 1)
-    assert steps(settings, problem="brokers") == ("101 102", 0)
+    assert steps(settings, lost_users_at=101) == ("101", 10)
+    assert steps(settings) == ("101 102", 0)
 
 
 def test_the_printed_settings_restart_each_node_on_its_own_host():

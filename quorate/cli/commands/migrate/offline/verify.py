@@ -25,6 +25,7 @@ from quorate.controller.migration.checks import Outcome
 from quorate.disks.kafka_disks.effective import UNREAD_CONFIG_SOURCES
 from quorate.disks.kafka_disks.inventory import read_inventory
 from quorate.metadata.command_errors import Refused, Unhealthy
+from quorate.network.sides import Side
 from quorate.procedures.offline_migration.formats import Manifest, read_manifest
 from quorate.procedures.offline_migration.inspection import local_brokers
 from quorate.procedures.offline_migration.observation import (
@@ -68,7 +69,7 @@ _ControllerConfigOption = Annotated[
     typer.Option(
         "--controller-config",
         metavar="FILE",
-        help="Client settings for the controllers' listener. Default: those of --command-config, or else none.",
+        help="The same as --controller-command-config. Default: the settings of --command-config, or else none.",
     ),
 ]
 _AcceptOption = Annotated[
@@ -148,6 +149,8 @@ def _controller_request_options(session: CommandSession, config: pathlib.Path | 
     options = session.request_options
     if config is not None:
         return [attrs.evolve(options, security=credentials_from(config))]
+    if session.sides is not None and Side.CONTROLLERS in session.sides.own:
+        return [attrs.evolve(options, security=session.sides.own[Side.CONTROLLERS])]
     return [options, attrs.evolve(options, security=None)]
 
 
