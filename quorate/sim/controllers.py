@@ -165,7 +165,7 @@ class SimController(ControllerMachine):
             raise InvariantViolated(f"{self._node.name} received an unexpected request: {request}")
 
     def _denies(self, heartbeat: brokers.BrokerHeartbeatRequest) -> bool:
-        return self.node.active_epoch is not None and not self.authorize_heartbeat(heartbeat.broker_id)
+        return self.active.active_epoch is not None and not self.authorize_heartbeat(heartbeat.broker_id)
 
     def _read(self, request: ReadTopic, respond: Respond) -> None:
         """Serves a read. A leader confirms its leadership first; other nodes use a possibly stale image."""
