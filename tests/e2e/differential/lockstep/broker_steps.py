@@ -246,6 +246,23 @@ def _assign(cluster: Cluster, broker: Broker, disk: UUID, assigned: list[Key]) -
 def change_isrs(cluster: Cluster) -> None:
     leaders = {partition.leader for partition in cluster.partitions.values()}
     leader = cluster.some_broker(lambda broker: broker.id in leaders)
+    request = _isr_request(cluster, leader)
+    if request.topics:
+        cluster.send(request, leader)
+
+
+def change_isrs_together(cluster: Cluster) -> None:
+    """The requests of all leaders run as a group."""
+    requests = [_isr_request(cluster, broker) for broker in cluster.running]
+    events = [Event("AlterPartition", request.broker_id, request) for request in requests if request.topics]
+    if len(events) < 2:
+        raise NotNow
+    cluster.pair.step_together(
+        events, lambda event: cluster.submit(event.request, cluster.brokers[event.broker])
+    )
+
+
+def _isr_request(cluster: Cluster, leader: Broker) -> brokers.AlterPartitionRequest:
     led = cluster.some_partitions(0.8, lambda partition: partition.leader == leader.id)
     entries = tuple(
         brokers.AlterPartitionRequestTopicData(
@@ -253,9 +270,9 @@ def change_isrs(cluster: Cluster) -> None:
         )
         for name, keys in by_topic(led)
     )
-    if entries:
-        sender = {"broker_id": leader.id, "broker_epoch": cluster.epoch_of(leader.id)}
-        cluster.send(brokers.AlterPartitionRequest(topics=entries, **sender), leader)
+    return brokers.AlterPartitionRequest(
+        broker_id=leader.id, broker_epoch=cluster.epoch_of(leader.id), topics=entries
+    )
 
 
 def _isr_change(cluster: Cluster, key: Key) -> brokers.AlterPartitionRequestPartitionData:
@@ -286,7 +303,8 @@ def _isr_change(cluster: Cluster, key: Key) -> brokers.AlterPartitionRequestPart
 
 STEPS: Final = {
     start: 22,
-    change_isrs: 30,
+    change_isrs: 22,
+    change_isrs_together: 8,
     send_heartbeats: 2,
     ask_for_fence: 1.5,
     ask_for_unfencing: 8,

@@ -106,9 +106,9 @@ class Cluster:
     def send(self, request: Any, sender: Broker | None = None, *, may_follow_kafka: bool = True) -> None:
         name = APIS[request.api_key].name
         event = Event(REGISTRATION if name == "BrokerRegistration" else name, sender and sender.id, request)
+        self.pair.step(event, lambda: self.submit(request, sender), may_follow_kafka=may_follow_kafka)
+
+    def submit(self, request: Any, sender: Broker | None) -> int:
+        """Queues a request at Quorate's leader, and returns its token."""
         connection = Connection() if sender is None else sender.heartbeats
-
-        def submit() -> int:
-            return self.pair.leader.submit(request, api_version=version_of(request), connected=connection)
-
-        self.pair.step(event, submit, may_follow_kafka=may_follow_kafka)
+        return self.pair.leader.submit(request, api_version=version_of(request), connected=connection)

@@ -1,7 +1,9 @@
 """Lets both controllers decide a step, notes their differences, and continues both from one side's records."""
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import takewhile
 from typing import Any, Final
 
 import attrs
@@ -65,9 +67,28 @@ class Pair:
 
     def step(self, event: Event, act: Callable[[], int | None], *, may_follow_kafka: bool = True) -> None:
         """`act` makes the event happen to Quorate's leader, and returns the token of a request."""
-        before, offset = self.state, self.leader.log_end
+        offset = self.leader.log_end
         self._ask_kafka(event, offset)
-        ours = self._ask_quorate(act)
+        self._compare(event, self._ask_quorate(act), offset, may_follow_kafka=may_follow_kafka)
+
+    def step_together(self, events: Sequence[Event], submit: Callable[[Event], int]) -> None:
+        """Quorate gets the AlterPartition requests of several leaders in one turn, and Kafka gets them one by one."""
+        leader = self.leader
+        leader.now_ms += 1
+        offset, batch_count, tokens = leader.log_end, len(leader.log), [*map(submit, events)]
+        leader.settle()
+        left = leader.records_since(batch_count)
+        self.tally.counts["requests that were queued together"] += len(events)
+        for event, token in zip(events, tokens, strict=True):
+            records = left if token == tokens[-1] else [*takewhile(partial(_is_named, event.request), left)]
+            left = left[len(records) :]
+            ours = quorates_decision(records, self.state.after(records, offset), leader.responses.pop(token))
+            self._ask_kafka(event, offset)
+            self._compare(event, ours, offset, may_follow_kafka=False)
+            offset += len(records)
+
+    def _compare(self, event: Event, ours: Decision, offset: int, *, may_follow_kafka: bool) -> None:
+        before = self.state
         theirs = kafkas_decision(self._kafkas_answer(event, ours, offset), before, offset, ours)
         unequal = differences(self.quorum.settings, event, before, ours, theirs)
         orders = marks.orders_for(event, before, ours.state) if unequal else {}
@@ -138,6 +159,15 @@ class Pair:
             self.leader.expire_session(None)  # Kafka's new managers know no sessions of fenced brokers
         else:
             self.oracle.replay(decision.values, offset)
+
+
+def _is_named(request: Any, record: Any) -> bool:
+    """Tells whether an AlterPartition request names the record's partition."""
+    return any(
+        (topic.topic_id, partition.partition_index) == (record.topic_id, record.partition_id)
+        for topic in request.topics
+        for partition in topic.partitions
+    )
 
 
 def _has_other_state(unequal: list[Difference], theirs: Decision) -> bool:
