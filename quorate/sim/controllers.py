@@ -33,7 +33,7 @@ from quorate.sim.images import ImageInvariants
 from quorate.sim.network import CLUSTER_ID
 from quorate.sim.node import SimNode
 from quorate.sim.options import WorldOptions
-from quorate.sim.payloads import EnvelopePayloads, ReadTopic, as_received, read_topic
+from quorate.sim.payloads import EnvelopePayloads, Pipelined, ReadTopic, as_received, read_topic
 from quorate.sim.wires import Connected, Respond
 
 TIMEOUT_MS: Final = 30_000
@@ -159,6 +159,10 @@ class SimController(ControllerMachine):
             self._read(request, respond)
         elif isinstance(request, brokers.BrokerHeartbeatRequest) and self._denies(request):
             respond(error_response(request, ErrorCode.cluster_authorization_failed, None))
+        elif isinstance(request, Pipelined):
+            for earlier in request.requests[:-1]:
+                self.serve(earlier, lambda _: None, connected)
+            self.serve(request.requests[-1], respond, connected)
         elif type(request) in HANDLERS:
             self._submit(request, respond, connected)
         else:

@@ -72,6 +72,13 @@ def code_of(response: Any) -> ErrorCode:
             raise InvariantViolated(f"a client got {response}")
 
 
+@attrs.frozen
+class Pipelined:
+    """Requests that arrive in one TCP segment, and so are queued before the next turn. The sender awaits the last."""
+
+    requests: tuple[Any, ...]
+
+
 def as_received(request: Any, max_version: int) -> tuple[Any, int]:
     """Returns a request as a listener would decode it, with the size of its frame."""
     frame = encode_request(request, min(max_version, APIS[request.api_key].last), 0, None)[4:]

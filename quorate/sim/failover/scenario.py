@@ -16,6 +16,7 @@ from quorate.sim.brokers import SimBroker
 from quorate.sim.controllers import SimController
 from quorate.sim.failover.hosts import FirewallRule, Hosts
 from quorate.sim.node import SimNode
+from quorate.sim.payloads import Pipelined
 from quorate.sim.simulation import Simulation
 
 FENCED_WITHIN_MS: Final = 500
@@ -71,8 +72,9 @@ class FailoverScenario:
                     broker, controller, topics.CreateTopicsRequest(topics=(self._topic,)), lambda _: None
                 )
                 return
-            if broker.is_kafka and (request := _isr_expansion(topic, broker.id, epochs)) is not None:
-                world.rpcs.ask(broker, controller, request, lambda _: None)
+            if broker.is_kafka and (requests := _isr_expansions(topic, broker.id, epochs)):
+                # The first is repeated, as after a timeout. It must then see the record of its original.
+                world.rpcs.ask(broker, controller, Pipelined((*requests, requests[0])), lambda _: None)
 
     def _serving_brokers(self) -> dict[int, int]:
         """Returns the broker epochs of the running processes that are registered and active, by broker id."""
@@ -243,9 +245,10 @@ class FailoverScenario:
         return state in (Availability.AVAILABLE, Availability.NO_PROOF)
 
 
-def _isr_expansion(
+def _isr_expansions(
     topic: TopicImage, leader_id: int, epochs: dict[int, int]
-) -> brokers.AlterPartitionRequest | None:
+) -> list[brokers.AlterPartitionRequest]:
+    """Returns a request for each partition whose ISR this leader can expand."""
     changes = []
     for index, partition in topic.partitions():
         members = [replica for replica in partition.replicas if replica in epochs]
@@ -261,9 +264,10 @@ def _isr_expansion(
                 ),
             )
         )
-    if not changes:
-        return None
-    altered = brokers.AlterPartitionRequestTopicData(topic_id=topic.id, partitions=tuple(changes))
-    return brokers.AlterPartitionRequest(
-        broker_id=leader_id, broker_epoch=epochs[leader_id], topics=(altered,)
-    )
+    altered = [
+        brokers.AlterPartitionRequestTopicData(topic_id=topic.id, partitions=(change,)) for change in changes
+    ]
+    return [
+        brokers.AlterPartitionRequest(broker_id=leader_id, broker_epoch=epochs[leader_id], topics=(entry,))
+        for entry in altered
+    ]
