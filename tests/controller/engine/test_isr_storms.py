@@ -21,6 +21,7 @@ from quorate.server.kafka_brokers.service import MAX_INLINE_RECORDS
 from tests.controller.cluster_state import ClusterState
 from tests.controller.model.planted_bugs import Bug
 from tests.controller.probed_brokers import Connection
+from tests.controller.server_rig import FakeBackend, Sent, leads, serving
 from tests.controller.stepped_controller import SteppedController, create, data_batch, set_config
 
 BROKERS = range(1, 7)
@@ -221,6 +222,20 @@ def test_a_request_with_a_stale_broker_epoch_fails_alone():
     requests = [shrink(node, 0), attrs.evolve(shrink(node, 1), broker_epoch=0), shrink(node, 2)]
 
     assert run_all(node, requests) == [ErrorCode.none, ErrorCode.stale_broker_epoch, ErrorCode.none]
+    assert changed_partitions(node) == [0, 2]
+
+
+def test_an_unauthorized_request_fails_alone_and_never_reaches_a_group():
+    node, backend = storm_leader(), FakeBackend()
+    leads(backend)
+    server = serving(backend)
+    principals = "User:alice", "User:mallory", "User:alice"
+    sent = [Sent(shrink(node, index), principal=principal) for index, principal in enumerate(principals)]
+    for each in sent:
+        server.handle(each.call)
+
+    assert sent[1].response.error_code is ErrorCode.cluster_authorization_failed
+    assert run_all(node, [pending.request for pending in backend.submitted]) == [ErrorCode.none] * 2
     assert changed_partitions(node) == [0, 2]
 
 

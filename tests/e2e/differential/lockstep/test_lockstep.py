@@ -53,6 +53,7 @@ def test_histories_reach_every_kind_of_change_of_controller_and_of_deciding_soon
         "histories in a mixed quorum",
         "steps that continued from Kafka's records",
         "early fences",
+        "requests that were queued together",
         "registrations within a session",
         "decisions that a mark may have changed",
     }
