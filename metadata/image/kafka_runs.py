@@ -37,6 +37,7 @@ from quorate.metadata.image.layout import (
     NEW_REPLICAS,
     NO_ELR,
     NO_RARE_CHANGE,
+    NOTHING_AFTER_LEADER,
     PARTITION,
     PARTITION_EPOCH,
     RECOVERY,
@@ -79,8 +80,6 @@ _pack_change_head: Final = Struct(">BBBi16sB").pack
 _pack_tagged_number: Final = Struct(">BBi").pack
 _PACK_TAGGED_LIST: Final = [Struct(f">BBB{length}i").pack for length in range(MAX_SHORT_LIST_LENGTH + 1)]
 """A packer for each length of a short list."""
-_NOTHING_AFTER_LEADER: Final = ((*NO_RARE_CHANGE, None, None), NO_RARE_CHANGE)
-"""The fields after the leader are one of these, by version, if a change sets only ISR and leader."""
 
 
 class _CachedBatch(NamedTuple):
@@ -197,7 +196,7 @@ def _encode_change(flat: FlatChange) -> bytes:
         if leader is not None:
             tags += _pack_tagged_number(LEADER_TAG, 4, leader)
             tag_count += 1
-        if flat[NEW_REPLICAS:] not in _NOTHING_AFTER_LEADER:
+        if flat[NEW_REPLICAS:] not in NOTHING_AFTER_LEADER:
             if flat[NEW_REPLICAS:NEW_ELIGIBLE] != NO_RARE_CHANGE:
                 return kafka_value(as_record(flat))
             # Then it sets one of the two last lists, so it is of version 2 and has both.

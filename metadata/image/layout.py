@@ -86,4 +86,7 @@ NO_RARE_CHANGE: Final = (None,) * (NEW_ELIGIBLE - NEW_REPLICAS)
 Those *rare* fields hold the assignment and the recovery state. A broker that leaves or returns seldom changes them.
 """
 
+NOTHING_AFTER_LEADER: Final = (NO_RARE_CHANGE, (*NO_RARE_CHANGE, None, None))
+"""The fields after the leader are one of these, by version, if a change sets only ISR and leader."""
+
 type Flat = FlatPartition | FlatChange

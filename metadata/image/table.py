@@ -355,8 +355,7 @@ class TableEdit:
 
         This is a shortcut for `partition.merge` and `replace`. In unusual cases it does nothing, and returns False.
         """
-        page_number, slot = divmod(row, PAGE_ROWS)
-        page = self._with_own_states(page_number)
+        page, slot = self._with_own_states(row // PAGE_ROWS), row % PAGE_ROWS
         pattern = page.patterns[slot]
         epochs = page.epochs
         leader_epoch_at = 2 * slot
@@ -366,16 +365,15 @@ class TableEdit:
         if epochs[leader_epoch_at] == LAST_EPOCH or epochs[partition_epoch_at] == LAST_EPOCH:
             return False
         members = pattern.read_replicas(page.brokers, BROKER_BYTES * page.starts[slot]) + NO_OTHER_BROKERS
-        position_of = members.index
-        if leader == NO_LEADER and position_of(NO_LEADER) < pattern.size:
+        if leader == NO_LEADER and members.index(NO_LEADER) < pattern.size:
             return False  # a replica -1 would pass for the leader
         try:
             successor, trait_changes = SUCCESSORS[
                 pattern,
-                tuple(map(position_of, isr)) if isr else isr,
-                None if leader is None else position_of(leader),
-                tuple(map(position_of, eligible)) if eligible else eligible,
-                tuple(map(position_of, last_known)) if last_known else last_known,
+                tuple([members.index(broker) for broker in isr]) if isr else isr,
+                None if leader is None else members.index(leader),
+                tuple(map(members.index, eligible)) if eligible else eligible,
+                tuple(map(members.index, last_known)) if last_known else last_known,
             ]
         except ValueError:
             return False  # the change names a broker that is no replica, or too many brokers

@@ -26,6 +26,7 @@ from quorate.metadata.image.layout import (
     NEW_LEADER,
     NEW_REPLICAS,
     NO_RARE_CHANGE,
+    NOTHING_AFTER_LEADER,
     REMOVING,
     REPLICAS,
     TOPIC_ID,
@@ -519,16 +520,17 @@ class TopicsDelta:
                 self.replay_change(_clear_elr_change(page.topic_ids[slot], page.indexes[slot]))
 
     def _replay_changes(self, flats: Sequence[FlatChange]) -> None:
-        table = self._table()
+        change, row_of, written = self._table().change, self._row, self._written_rows
         for flat in flats:
-            row = self._row(flat[TOPIC_ID], flat[INDEX])
-            is_changed = False
-            if row != NO_ROW and flat[NEW_REPLICAS:NEW_ELIGIBLE] == NO_RARE_CHANGE:
-                elr_lists: Sequence[Brokers | None] = flat[NEW_ELIGIBLE:]  # version 1 lacks them
-                eligible, last_known = elr_lists if elr_lists else (None, None)
-                is_changed = table.change(row, flat[NEW_ISR], flat[NEW_LEADER], eligible, last_known)
+            row, tail = row_of(flat[TOPIC_ID], flat[INDEX]), flat[NEW_REPLICAS:]
+            if tail in NOTHING_AFTER_LEADER:
+                is_changed = row != NO_ROW and change(row, flat[NEW_ISR], flat[NEW_LEADER], None, None)
+            else:
+                is_usual = row != NO_ROW and flat[NEW_REPLICAS:NEW_ELIGIBLE] == NO_RARE_CHANGE
+                elr_lists: Sequence[Brokers | None] = flat[NEW_ELIGIBLE:]
+                is_changed = is_usual and change(row, flat[NEW_ISR], flat[NEW_LEADER], *elr_lists)
             if is_changed:
-                self._written_rows.append(row)
+                written.append(row)
             else:
                 self.replay_change(as_record(flat))
 

@@ -10,10 +10,10 @@ tests/metadata/protocol/test_isr_rows.py compares the two in every version.
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from functools import cache
 from struct import Struct
 from typing import Any, Final
 
+from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.protocol.reading import Skimmed
 from quorate.metadata.protocol.sizes import ElementCount
 from quorate.metadata.varints import read_varint
@@ -33,11 +33,13 @@ _LAYOUTS: Final = {size + 1: Struct(f">iix{'iqx' * size}bix") for size in range(
 _SKIPPED_AT_ONCE: Final = 16
 
 
-@cache
 def _matcher(count: int) -> Callable[[bytes, int], re.Match[bytes] | None]:
     """Returns a function that matches so many partitions in any of the `_LAYOUTS`."""
     isrs = b"|".join(rb"\x%02x" % length + rb".{12}\0" * (length - 1) for length in _LAYOUTS)
     return re.compile(rb"(?:.{8}(?:%b).{5}\0){%d}+" % (isrs, count), re.DOTALL).match
+
+
+_MATCHERS: Final = Memo(_matcher, small_entry)
 
 
 def skip_usual_topics(buffer: bytes, position: int, limit: int, elements: ElementCount) -> tuple[int, int]:
@@ -50,7 +52,7 @@ def skip_usual_topics(buffer: bytes, position: int, limit: int, elements: Elemen
         left, end = length - 1, begin
         while left > 0:
             at_once = left if left < _SKIPPED_AT_ONCE else _SKIPPED_AT_ONCE
-            match = _matcher(at_once)(buffer, end)
+            match = _MATCHERS[at_once](buffer, end)
             if match is None:
                 break
             left, end = left - at_once, match.end()
