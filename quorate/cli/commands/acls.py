@@ -1,18 +1,21 @@
 """`quorate acls`: list, add and remove ACLs; the options are those of kafka-acls."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Final
 
 import attrs
 import typer
 
+from quorate.admin.client.earlier_values import reading_earlier_values
 from quorate.admin.client.impact import Impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client.session import Session
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.acl_text import acl_document, acl_sentence, operation_name
+from quorate.admin.text.changes import Changed, after_write, change_text
 from quorate.admin.text.table import Table
-from quorate.admin.text.wording import first_names, plural, printable
+from quorate.admin.text.wording import first_names, plural
 from quorate.cli.terminal.acl_options import ResourceOptions, Target, targets_of
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.given_values import is_empty, reject_empty
@@ -33,6 +36,8 @@ from quorate.metadata.acls.permissions import (
 )
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.explained import error_text
+from quorate.metadata.printable import Lines, printable
 from quorate.metadata.protocol.acls import (
     AclCreation,
     CreateAclsRequest,
@@ -119,8 +124,8 @@ async def list_acls(
     targets = targets_of(resources)
     pattern = _pattern(resources.resource_pattern_type)
     filters = list(_list_filters(targets, pattern, _principals("--principal", principal)))
-    stored = await _as_stored(session, filters)
-    acls = await _describe_acls(session, dict.fromkeys([*stored, *map(_trimmed_filter, filters)]))
+    chosen, spared = await _as_stored(session, filters, latest=False)
+    acls = await _describe_acls(session, [*chosen, *spared])
     session.printer.warn(unmatched_host_warnings(acls, at_most=len(acls)))
     session.printer.show(
         {"acls": [acl_document(acl) for acl in acls]},
@@ -129,11 +134,14 @@ async def list_acls(
     )
 
 
-async def _describe_acls(session: CommandSession, filters: Iterable[DeleteAclsFilter]) -> list[Acl]:
-    """Returns the distinct ACLs that match the filters, in sorted order."""
+async def _describe_acls(
+    session: Session, filters: Iterable[DeleteAclsFilter], *, latest: bool = False
+) -> list[Acl]:
+    """Returns the distinct ACLs that match the filters, in sorted order. `latest` prefers the active controller."""
+    send = session.write if latest else session.read
     acls: dict[Acl, None] = {}
     for acl_filter in filters:
-        response = await session.read(DescribeAclsRequest(**attrs.asdict(acl_filter)))
+        response = await send(DescribeAclsRequest(**attrs.asdict(acl_filter)))
         check_response("The ACLs were not listed.", response.error_code, response.error_message)
         for resource in response.resources:
             for entry in resource.acls:
@@ -178,7 +186,7 @@ async def add_acls(
         bool, typer.Option("--as-typed", help="Add a DENY even if it seems to match nothing.")
     ] = False,
 ) -> None:
-    """Adds ACLs. Existing ones are left unchanged.
+    """Adds ACLs, and says which of them existed already.
 
     Adds an ACL for each operation, principal and host, on each resource. Default operation: All.
     --topic a,b names two topics.
@@ -200,7 +208,7 @@ async def add_acls(
         raise WrongUsage(
             "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
         )
-    named = (new for target in targets_of(resources) for new in _new_targets(target.trimmed(), pattern))
+    named = (new for target in targets_of(resources) for new in _new_targets(target, pattern))
     targets = _required(list(dict.fromkeys(named)))
     rights = _resource_operations(targets, access)
     acls = _build_acls(rights, pattern, grantees)
@@ -208,33 +216,51 @@ async def add_acls(
     if denied and not as_typed and (doubts := dict.fromkeys(_warnings(rights, pattern, denied))):
         raise WrongUsage(
             "This DENY would probably protect nothing.",
-            why="\n".join(doubts),
+            why=Lines.of(*doubts),
             remedy="correct it, or add --as-typed if it is intended",
         )
     session.printer.warn(_warnings(rights, pattern, grantees))
+    await _add(session, acls)
+
+
+async def _add(session: CommandSession, acls: Sequence[Acl]) -> None:
+    is_new = await _are_new(session, acls)
     response = await session.write(
         CreateAclsRequest(creations=tuple(convert_acl(acl, AclCreation) for acl in acls))
     )
-    documents, added, errors = [], [], []
+    documents, errors = [], []
+    written: dict[Acl, Changed] = {}
     for acl, result in zip(acls, response.results, strict=True):
-        documents.append(
-            acl_document(acl) | {"error": error_document(result.error_code, result.error_message)}
-        )
-        if result.error_code is ErrorCode.none:
-            added.append(acl)
+        changed = after_write(is_new.get(acl), result.error_code)
+        error = error_document(result.error_code, result.error_message)
+        documents.append(acl_document(acl) | {"changed": changed, "error": error})
+        if error is None:
+            written[acl] = changed
         else:
             errors.append(ItemError(item=_text(acl), code=result.error_code, message=result.error_message))
-    session.printer.show(
-        {"acls": documents}, _table(added), *([f"Added {plural(len(added), 'ACL')}."] if added else [])
-    )
+    existing = sum(changed is False for changed in written.values())
+    summary = f"Added {plural(len(written) - existing, 'ACL')}"
+    summary += f"; {existing:,} existed already." if existing else "."
+    session.printer.show({"acls": documents}, _changes_table(written), *([summary] if written else []))
     check_items("added", errors, len(acls))
+
+
+async def _are_new(session: CommandSession, acls: Sequence[Acl]) -> dict[Acl, bool]:
+    """Tells for each ACL whether the cluster lacks it. The result is empty if the ACLs cannot be read."""
+    filters = dict.fromkeys(
+        attrs.evolve(convert_acl(acl, DeleteAclsFilter), host_filter=None, operation=ANY) for acl in acls
+    )
+    async with reading_earlier_values(session) as reader:
+        stored = set(await _describe_acls(reader, filters, latest=True))
+        return {acl: acl not in stored for acl in acls}
+    return {}
 
 
 def _new_targets(target: Target, pattern: int) -> list[Target]:
     """Splits a list of topics, and rejects a name or prefix that no topic can have."""
     if target.type is not Resource.TOPIC:
-        return [target]
-    names = [parsing.trim(name) for name in parsing.names([target.name])] or [target.name]
+        return target.as_added()
+    names = [topic.name for topic in target.as_added()]
     also_valid = (WILDCARD,) if pattern == Pattern.LITERAL else (".", "..")
     for name in names:
         if not is_topic_name(name) and name not in also_valid:
@@ -263,8 +289,10 @@ async def remove_acls(
 ) -> None:
     """Removes the ACLs that `add` creates with the same options.
 
-    Without a principal, removes all ACLs of the given resources. Names are literal, so repeat --topic for several.
-    If a stored ACL has exactly the untrimmed or blank name that you give, it is removed instead of the trimmed one.
+    Without a principal, removes all ACLs of the given resources. --topic a,b names two topics.
+
+    If a stored ACL has exactly the list, or the untrimmed or blank name, that you give, only that ACL is removed. The
+    command then fails if an ALLOW that `add` creates with these options remains.
     """
     pattern = _pattern(resources.resource_pattern_type)
     targets = _required(targets_of(resources))
@@ -280,38 +308,36 @@ async def remove_acls(
         )
     else:
         filters = tuple(_resource_filter(target, pattern) for target in targets)
-    filters = await _as_stored(session, filters)
+    filters, spared_filters = await _as_stored(session, filters, latest=True)
+    spared = await _describe_acls(session, spared_filters, latest=True)
     if dry_run:
-        acls = await _describe_acls(session, filters)
-        session.printer.warn(map(printable, _impact(acls, targets).warnings))
-        session.printer.show(
-            {"acls": [acl_document(acl) for acl in acls]},
-            _table(acls),
-            f"Would remove {plural(len(acls), 'ACL')}.",
-        )
+        acls = await _describe_acls(session, filters, latest=True)
+        session.printer.warn(_impact(acls, targets).warnings)
+        _show_removed(session, acls, f"Would remove {plural(len(acls), 'ACL')}.", dry_run=True)
+        _check_revoked(session, spared, acls, dry_run=True)
         return
 
     async def read() -> Impact:
-        return _impact(await _describe_acls(session, filters), targets)
+        return _impact(await _describe_acls(session, filters, latest=True), targets)
 
     if not yes:
         check_can_confirm()
     impact = await show_impact(session, read)
     if not yes:
-        named = ", ".join(f"{target.type.name.lower()} {printable(target.name)}" for target in targets)
+        named = ", ".join(f"{target.type.name.lower()} {target.name}" for target in targets)
         what = "the given ACLs" if grantees else "ALL ACLs"
         heading = f"This removes {what} of: {named} (pattern type {resources.resource_pattern_type})."
         matched = [] if impact is None else impact.targets or ["remove no ACL, since none matches"]
-        confirm([heading, *(f"Would {printable(target)}." for target in matched)], "Remove them?")
+        confirm([heading, *(f"Would {target}." for target in matched)], "Remove them?")
         if impact is not None and not {*(await read()).targets} <= {*impact.targets}:
             raise Refused(
                 "Nothing was changed.", why="more ACLs match than were shown", remedy="repeat the command"
             )
-    await _remove(session, filters)
+    _check_revoked(session, spared, await _remove(session, filters), dry_run=False)
 
 
 def _impact(acls: Sequence[Acl], targets: Sequence[Target]) -> Impact:
-    named = {(int(target.type), name) for target in targets for name in (target.name, target.trimmed().name)}
+    named = {(int(each.type), each.name) for target in targets for each in (target, *target.as_added())}
     warnings = []
     if wider := [acl_sentence(acl) for acl in acls if (acl.resource_type, acl.resource_name) not in named]:
         warnings.append(f"this also removes ACLs of resources that you did not name: {first_names(wider)}")
@@ -320,7 +346,7 @@ def _impact(acls: Sequence[Acl], targets: Sequence[Target]) -> Impact:
     return Impact(targets=[f"remove {acl_sentence(acl)}" for acl in acls], warnings=warnings)
 
 
-async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]) -> None:
+async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]) -> list[Acl]:
     response = await session.write(DeleteAclsRequest(filters=filters))
     removed: dict[Acl, None] = {}
     errors = []
@@ -333,48 +359,80 @@ async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]
         removed.update((convert_acl(match, Acl), None) for match in result.matching_acls)
     acls = sorted(removed, key=attrs.astuple)
     absent = ["No ACL matched."] if not errors else []
-    session.printer.show(
-        {"acls": [acl_document(acl) for acl in acls]},
-        _table(acls),
-        *([f"Removed {plural(len(acls), 'ACL')}."] if acls else absent),
+    _show_removed(
+        session, acls, *([f"Removed {plural(len(acls), 'ACL')}."] if acls else absent), dry_run=False
     )
     check_items("removed", errors, len(filters))
+    return acls
 
 
-# --- untrimmed names
+def _show_removed(session: CommandSession, acls: Sequence[Acl], *summary: str, dry_run: bool) -> None:
+    session.printer.show(
+        {"acls": [acl_document(acl) | {"changed": True} for acl in acls]},
+        _changes_table(dict.fromkeys(acls, True), dry_run=dry_run),
+        *summary,
+    )
+
+
+# --- names that `add` splits or trims
 
 
 async def _as_stored(
-    session: CommandSession, filters: Sequence[DeleteAclsFilter]
-) -> tuple[DeleteAclsFilter, ...]:
-    """Trims the names in each filter as `add` does, unless an ACL has them exactly as they were given.
+    session: CommandSession, filters: Sequence[DeleteAclsFilter], *, latest: bool
+) -> tuple[tuple[DeleteAclsFilter, ...], list[DeleteAclsFilter]]:
+    """Splits and trims the names in each filter as `add` does, unless an ACL has them exactly as they were given.
 
-    Such an ACL comes from an earlier release or another client. Its removal must spare the ACL that replaces it.
+    Such an ACL comes from an earlier release or another client. Its removal must spare the ACLs that replace it,
+    whose filters are the second result.
     """
-    chosen = []
+    chosen: dict[DeleteAclsFilter, None] = {}
+    spared: dict[DeleteAclsFilter, None] = {}
     for exact in filters:
-        trimmed, name = _trimmed_filter(exact), exact.resource_name_filter
+        as_added, name = _as_added(exact), exact.resource_name_filter
         is_blank = name is not None and is_empty(name)
-        is_unusual = trimmed != exact or is_blank or is_empty(exact.host_filter or WILDCARD)
-        matches = await _describe_acls(session, [exact]) if is_unusual else []
-        if is_blank or name != trimmed.resource_name_filter:  # the pattern type `match` also finds wildcards
+        is_unusual = as_added != [exact] or is_blank or is_empty(exact.host_filter or WILDCARD)
+        matches = await _describe_acls(session, [exact], latest=latest) if is_unusual else []
+        if (
+            is_blank or name != as_added[0].resource_name_filter
+        ):  # the pattern type `match` also finds wildcards
             matches = [acl for acl in matches if acl.resource_name == name]
-        if not matches:
-            _reject_blank_names(trimmed)
-        if exact.resource_type_filter == Resource.TOPIC and name and "," in name:
-            session.printer.warn([f"{name!a} is read as one name. For several topics, repeat --topic"])
-        chosen.append(exact if matches else trimmed)
-    return tuple(dict.fromkeys(chosen))
+        if matches:
+            chosen[exact] = None
+            spared |= dict.fromkeys(as_added)
+        else:
+            _reject_blank_names(as_added[0])
+            chosen |= dict.fromkeys(as_added)
+    return tuple(chosen), [acl_filter for acl_filter in spared if acl_filter not in chosen]
 
 
-def _trimmed_filter(exact: DeleteAclsFilter) -> DeleteAclsFilter:
+def _as_added(exact: DeleteAclsFilter) -> list[DeleteAclsFilter]:
     name, principal, host = exact.resource_name_filter, exact.principal_filter, exact.host_filter
-    return attrs.evolve(
-        exact,
-        resource_name_filter=name and Target(Resource(exact.resource_type_filter), name).trimmed().name,
-        principal_filter=principal and parsing.trim(principal),
-        host_filter=host and parsing.trim(host),
+    trimmed = attrs.evolve(
+        exact, principal_filter=principal and parsing.trim(principal), host_filter=host and parsing.trim(host)
     )
+    if name is None:
+        return [trimmed]
+    targets = Target(Resource(exact.resource_type_filter), name).as_added()
+    return [attrs.evolve(trimmed, resource_name_filter=target.name) for target in targets]
+
+
+def _check_revoked(
+    session: CommandSession, spared: Sequence[Acl], removed: Sequence[Acl], *, dry_run: bool
+) -> None:
+    """Fails if a spared ACL still grants access, because the options name that ACL too. Warns of a spared DENY."""
+    gone = set(removed)
+    left = [acl for acl in spared if acl not in gone]
+    if not left:
+        return
+    names = first_names([acl_sentence(acl) for acl in left])
+    what = f"{plural(len(left), 'ACL')} with these options {'would stay' if dry_run else 'stayed'}: {names}."
+    why = (
+        "another ACL has the names exactly as you gave them, neither split nor trimmed, and is removed first"
+    )
+    remedy = "to remove the rest too, run the command again after that removal"
+    if any(acl.permission_type == Permission.ALLOW for acl in left):
+        raise Refused(what, why=why, remedy=remedy)
+    session.printer.warn([error_text(printable(what), why=why, remedy=remedy)])
 
 
 def _reject_blank_names(acl_filter: DeleteAclsFilter) -> None:
@@ -557,3 +615,11 @@ def _text(acl: Acl) -> str:
 
 def _table(acls: Sequence[Acl]) -> Table:
     return Table(_TITLES, [tuple(acl_document(acl).values()) for acl in acls])
+
+
+def _changes_table(changes: Mapping[Acl, Changed], *, dry_run: bool = False) -> Table:
+    rows = [
+        (*acl_document(acl).values(), change_text(changed, dry_run=dry_run))
+        for acl, changed in changes.items()
+    ]
+    return Table((*_TITLES, "RESULT"), rows)

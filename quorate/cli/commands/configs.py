@@ -8,13 +8,14 @@ from typing import Annotated, Any, Final
 import attrs
 import typer
 
-from quorate.admin.client.config_impact import broker_addresses, broker_config_impact, topic_config_impact
+from quorate.admin.client.config_impact import broker_config_impact, topic_config_impact
 from quorate.admin.client.configs import resources_request
-from quorate.admin.client.partitions import ALL_TOPICS, NO_TOPICS
-from quorate.admin.client.reader import ClusterReader
+from quorate.admin.client.earlier_values import earlier_configs, node_addresses
+from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.changes import after_write, change_text, configs_change
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import without_html
 from quorate.cli.terminal import completion
@@ -35,6 +36,7 @@ from quorate.metadata.configs.keys import (
     suggest_key,
 )
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.printable import printable
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
     DescribeConfigsResourceResult,
@@ -46,8 +48,6 @@ from quorate.metadata.protocol.configs import (
     ListConfigResourcesRequest,
 )
 from quorate.metadata.reporting import Warn
-from quorate.network.addresses import Address
-from quorate.network.sides import Side
 from quorate.server.config.files import credential_warnings, read
 
 app = command_group("Describe and alter dynamic configs.")
@@ -224,19 +224,10 @@ async def _describe[Kept](
             entity = _Entity(ResourceType(result.resource_type), result.resource_name)
             results[entity] = keep(entity, result)
 
-    brokers = {}
-    if any(entity.type is ResourceType.BROKER and entity.name for entity in entities):
-        view = await session.client.describe(session.timeout_ms)
-        brokers = {str(node.id): node.address for node in view.nodes}
-        if session.has_own_settings(Side.BROKERS):  # which may fit another listener
-            brokers |= await broker_addresses(ClusterReader(session))
+    ids = [entity.name for entity in entities if entity.type is ResourceType.BROKER and entity.name]
+    brokers = await node_addresses(session, ids) if ids else {}
     results: dict[_Entity, Kept] = {}
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
-    if any(entity.type is ResourceType.BROKER and entity.name for entity in elsewhere):
-        # A Kafka controller lists only controllers. This request finds a broker, or reports that one is needed.
-        listed = await session.read(NO_TOPICS)
-        brokers |= {str(broker.node_id): Address(broker.host, broker.port) for broker in listed.brokers}
-        elsewhere = [entity for entity in elsewhere if _address_of(entity, brokers) is None]
     for part in in_parts(elsewhere):
         take(await session.read(request(part)))
     for entity in entities:
@@ -325,7 +316,7 @@ async def alter_configs(
     ] = None,
     validate_only: ValidateOnly = False,
 ) -> None:
-    """Alters configs. Other keys keep their values."""
+    """Alters configs, and says whether each entity has changed. Other keys keep their values."""
     entities = _entities(named)
     if any(entity.name == _ALL for entity in entities):
         raise WrongUsage("No entity given.", remedy="add --entity-name, or for brokers --entity-default")
@@ -405,13 +396,25 @@ async def _alter(
         ),
         validate_only=validate_only,
     )
+    resources = [(entity.type, entity.name) for entity in entities]
+    earlier = await earlier_configs(session, resources, [change.name for change in changes])
+    verb = "Could alter" if validate_only else "Altered"
     documents, lines, errors = [], [], []
     for result in await _send_alter_request(session, request):
         entity = _Entity(ResourceType(result.resource_type), result.resource_name)
         error = error_document(result.error_code, result.error_message)
-        documents.append({"type": _TYPE_NAMES[entity.type], "name": entity.name or None, "error": error})
+        stored = earlier.get((entity.type, entity.name))
+        changed = after_write(configs_change(entity.type, stored, changes), result.error_code)
+        documents.append(
+            {
+                "type": _TYPE_NAMES[entity.type],
+                "name": entity.name or None,
+                "changed": changed,
+                "error": error,
+            }
+        )
         if error is None:
-            lines.append(f"{'Could alter' if validate_only else 'Altered'} the configs of {entity}.")
+            lines.append(f"{verb} the configs of {entity} ({change_text(changed, dry_run=validate_only)}).")
         else:
             errors.append(ItemError(item=str(entity), code=result.error_code, message=result.error_message))
     session.printer.show({"resources": documents, "validate_only": validate_only}, *lines)
@@ -453,7 +456,7 @@ async def _check_deletions(
             closest = suggest_key(_KEYS[type], name)
             raise WrongUsage(
                 "Invalid --delete-config.",
-                why=f"{name} is not a {_TYPE_NAMES[type]} config, and it is not set",
+                why=f"{printable(name)} is not a {_TYPE_NAMES[type]} config, and it is not set",
                 remedy=None if closest is None else f"did you mean {closest.name}?",
             )
 

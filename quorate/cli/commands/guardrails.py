@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from quorate.admin.client.earlier_values import reading_earlier_values
 from quorate.admin.client.guardrail_warnings import check_guardrails, cost_warnings
 from quorate.admin.client.guardrails import (
     Values,
@@ -12,9 +13,9 @@ from quorate.admin.client.guardrails import (
 )
 from quorate.admin.client.results import check_response
 from quorate.admin.text import parsing
+from quorate.admin.text.changes import change_text, configs_change
 from quorate.admin.text.guardrails import guardrail_rows
 from quorate.admin.text.table import Table
-from quorate.admin.text.wording import printable
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import WrongUsage
@@ -41,7 +42,7 @@ async def list_guardrails(session: CommandSession) -> None:
     rows, warnings = await check_guardrails(session, values) if values else ([], [])
     if None in values.values():
         warnings.append("Kafka hides the values; name a Quorate controller with --bootstrap")
-    cells = [[printable("[hidden]" if cell is None else cell) for cell in row] for row in rows]
+    cells = [["[hidden]" if cell is None else cell for cell in row] for row in rows]
     session.printer.show(
         {"guardrails": [row._asdict() for row in rows], "warnings": warnings},
         Table(("GUARDRAIL", "VALUE", "STATE", "EFFECT"), cells) if rows else "No guardrail is set.",
@@ -69,18 +70,30 @@ async def set_guardrails(
         values[_key(name)] = value = value if has_value else ON
         if reason := why_invalid(_key(name), value):
             raise WrongUsage(
-                f"Invalid guardrail {printable(text)}.",
+                f"Invalid guardrail {text}.",
                 why=reason,
                 remedy="see `quorate guardrails set --help`",
             )
     await _alter(session, values, dry_run=True)
     rows, warnings = await check_guardrails(session, values)
     warnings[:0] = cost_warnings(Guardrails.of(values))
+    earlier = None
+    async with reading_earlier_values(session) as reader:
+        earlier = (await read_guardrails(reader)).values
     if not dry_run:
         await _alter(session, values, dry_run=False)
+    changed = {
+        write.name.removeprefix(PREFIX): configs_change(ResourceType.BROKER, earlier, [write])
+        for write in _writes(values)
+    }
+    documents = [row._asdict() | {"changed": changed[row.name]} for row in rows]
+    verb = "Would set" if dry_run else "Set"
     session.printer.show(
-        {"guardrails": [row._asdict() for row in rows], "dry_run": dry_run, "warnings": warnings},
-        *(f"{'Would set' if dry_run else 'Set'} {row.name}={row.value}, which {row.effect}" for row in rows),
+        {"guardrails": documents, "dry_run": dry_run, "warnings": warnings},
+        *(
+            f"{verb} {row.name}={row.value}, which {row.effect} ({change_text(changed[row.name], dry_run=dry_run)})"
+            for row in rows
+        ),
     )
     session.printer.warn(warnings)
 
@@ -101,7 +114,7 @@ async def remove_guardrails(
     for row in guardrail_rows(values, None, None):
         if row.state == "ignored" and not existed[row.name]:
             raise WrongUsage(
-                f"There is no guardrail named {printable(row.name)}.",
+                f"There is no guardrail named {row.name}.",
                 remedy="check `quorate guardrails list`",
             )
     await _alter(session, values, dry_run=dry_run)
@@ -111,12 +124,13 @@ async def remove_guardrails(
         for topic in sorted(Guardrails.of(values).subjects(GuardrailKind.PROTECT_TOPIC))
         if (key := remaining.protection(topic))
     ]
-    documents = [{"name": name, "existed": was_set} for name, was_set in existed.items()]
+    documents = [{"name": name, "existed": was_set, "changed": was_set} for name, was_set in existed.items()]
     verb = "Would remove" if dry_run else "Removed"
     session.printer.show(
         {"guardrails": documents, "dry_run": dry_run, "warnings": warnings},
         *(
-            printable(f"{verb} {name}" if was_set else f"{name} was not set")
+            (f"{verb} {name}" if was_set else f"{name} was not set")
+            + f" ({change_text(was_set, dry_run=dry_run)})"
             for name, was_set in existed.items()
         ),
     )
@@ -127,8 +141,8 @@ def _key(name: str) -> str:
     return PREFIX + name.removeprefix(PREFIX)
 
 
-async def _alter(session: CommandSession, values: Values, *, dry_run: bool) -> None:
-    configs = tuple(
+def _writes(values: Values) -> tuple[IncrementalAlterableConfig, ...]:
+    return tuple(
         IncrementalAlterableConfig(
             name=key,
             config_operation=AlterOperation.DELETE if value is None else AlterOperation.SET,
@@ -136,8 +150,11 @@ async def _alter(session: CommandSession, values: Values, *, dry_run: bool) -> N
         )
         for key, value in values.items()
     )
+
+
+async def _alter(session: CommandSession, values: Values, *, dry_run: bool) -> None:
     resource = IncrementalAlterConfigsResource(
-        resource_type=ResourceType.BROKER, resource_name="", configs=configs
+        resource_type=ResourceType.BROKER, resource_name="", configs=_writes(values)
     )
     response = await session.write(
         IncrementalAlterConfigsRequest(resources=(resource,), validate_only=dry_run)

@@ -5,8 +5,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from quorate.admin.client.earlier_values import reading_earlier_values
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.changes import after_write, change_text, quotas_change
 from quorate.admin.text.quota_text import entity_document, entity_text, quota_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -60,11 +62,7 @@ async def describe_quotas(session: CommandSession, named: EntityOptions) -> None
 async def _show(session: CommandSession, named: Sequence[Parts]) -> None:
     entries: dict[Parts, DescribedEntry] = {}
     for parts in named or [()]:
-        components = tuple(
-            ComponentData(entity_type=kind, match_type=_DEFAULT_MATCH if name is None else _EXACT, match=name)
-            for kind, name in parts
-        )
-        response = await session.read(DescribeClientQuotasRequest(components=components, strict=bool(parts)))
+        response = await session.read(_describe_request(parts))
         check_response("Could not describe the quotas.", response.error_code, response.error_message)
         entries.update((_parts(entry.entity), entry) for entry in response.entries or ())
     shown = sorted(entries.items(), key=repr)
@@ -75,6 +73,15 @@ async def _show(session: CommandSession, named: Sequence[Parts]) -> None:
         Table(("ENTITY", "QUOTA", "VALUE"), list(_rows(shown))),
         plural(len(shown), "entity has quotas.", "entities have quotas.") if shown else "No quotas.",
     )
+
+
+def _describe_request(parts: Parts) -> DescribeClientQuotasRequest:
+    """Builds the request for exactly this entity, or for all if it has no parts."""
+    components = tuple(
+        ComponentData(entity_type=kind, match_type=_DEFAULT_MATCH if name is None else _EXACT, match=name)
+        for kind, name in parts
+    )
+    return DescribeClientQuotasRequest(components=components, strict=bool(parts))
 
 
 def _described(parts: Parts, entry: DescribedEntry) -> dict[str, Any]:
@@ -110,7 +117,7 @@ async def alter_quotas(
     ] = None,
     validate_only: ValidateOnly = False,
 ) -> None:
-    """Alters quotas. Other quotas keep their values."""
+    """Alters quotas, and says whether each entity has changed. Other quotas keep their values."""
     entities = entities_of(named)
     if not entities:
         raise WrongUsage(
@@ -121,20 +128,23 @@ async def alter_quotas(
     _check_ops(ops)
     if add_config:
         session.printer.warn(_warnings(entities))
+    earlier = await _earlier_quotas(session, entities)
     response = await session.write(
         AlterClientQuotasRequest(
             entries=tuple(AlteredEntry(entity=_entity(parts), ops=ops) for parts in entities),
             validate_only=validate_only,
         )
     )
+    verb = "Could alter" if validate_only else "Altered"
     documents, lines, errors = [], [], []
     for result in response.entries:
         parts = _parts(result.entity)
         error = error_document(result.error_code, result.error_message)
-        documents.append({"entity": entity_document(parts), "error": error})
+        changed = after_write(quotas_change(earlier.get(parts), ops), result.error_code)
+        documents.append({"entity": entity_document(parts), "changed": changed, "error": error})
         if result.error_code is ErrorCode.none:
             lines.append(
-                f"{'Could alter' if validate_only else 'Altered'} the quotas of {entity_text(parts)}."
+                f"{verb} the quotas of {entity_text(parts)} ({change_text(changed, dry_run=validate_only)})."
             )
         else:
             item = f"the quotas of {entity_text(parts)}"
@@ -142,6 +152,20 @@ async def alter_quotas(
             errors.append(ItemError(item=item, code=result.error_code, message=message, many=True))
     session.printer.show({"quotas": documents, "validate_only": validate_only}, *lines)
     check_items("altered", errors, len(entities))
+
+
+async def _earlier_quotas(
+    session: CommandSession, entities: Sequence[Parts]
+) -> dict[Parts, dict[str, float]]:
+    """Returns the quotas of each entity. One that cannot be read is left out."""
+    quotas = {}
+    async with reading_earlier_values(session) as reader:
+        for parts in entities:
+            response = await reader.write(_describe_request(parts))
+            if response.error_code is ErrorCode.none:
+                entries = (entry for entry in response.entries or () if _parts(entry.entity) == parts)
+                quotas[parts] = {value.key: value.value for entry in entries for value in entry.values}
+    return quotas
 
 
 def _warnings(entities: Sequence[Parts]) -> Iterable[str]:

@@ -17,9 +17,13 @@ class Target:
     type: Resource
     name: str
 
-    def trimmed(self) -> Target:
-        """Trims the name as kafka-acls does, which leaves transactional ids as they are."""
-        return self if self.type is Resource.TRANSACTIONAL_ID else Target(self.type, parsing.trim(self.name))
+    def as_added(self) -> list[Target]:
+        """Splits a list of topics, and trims names as kafka-acls does, which leaves transactional ids as they are."""
+        if self.type is Resource.TRANSACTIONAL_ID:
+            return [self]
+        trimmed = parsing.trim(self.name)
+        names = parsing.names([trimmed]) if self.type is Resource.TOPIC else []
+        return [Target(self.type, parsing.trim(name)) for name in names or [trimmed]]
 
 
 @attrs.frozen

@@ -10,7 +10,6 @@ import typer
 
 from quorate.admin.client.impact import Impact
 from quorate.admin.client.results import check_items
-from quorate.admin.text.wording import printable
 from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.output import Printer
 from quorate.cluster.node_client import API_VERSIONS
@@ -34,15 +33,15 @@ async def show_impact(
     try:
         impact = await read()
     except ExplainedError as error:
-        session.printer.warn([f"could not read what this destroys: {' '.join(str(error).split())}"])
+        session.printer.warn([f"could not read what this destroys: {error}"])
         return None
-    session.printer.warn(map(printable, impact.warnings))
+    session.printer.warn(impact.warnings)
     return impact
 
 
 def show_dry_run(printer: Printer, impact: Impact) -> None:
     """Prints the result of a dry run, and fails if an item is missing or protected."""
-    printer.warn(map(printable, impact.warnings))
+    printer.warn(impact.warnings)
     printer.show(
         {
             "dry_run": True,
@@ -53,7 +52,7 @@ def show_dry_run(printer: Printer, impact: Impact) -> None:
                 {"refused": {error.item: error.message for error in impact.refused}} if impact.refused else {}
             ),
         },
-        *(f"Would {printable(target)}." for target in impact.targets),
+        *(f"Would {target}." for target in impact.targets),
         "Nothing was changed." if impact.targets or impact.refused else "There is nothing to change.",
     )
     errors = [*impact.refused, *impact.missing]

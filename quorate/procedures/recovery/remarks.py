@@ -130,7 +130,7 @@ def remark_lines(remarks: Sequence[RecoveryRisk]) -> list[str]:
     lines: list[str] = []
     for kind in RemarkKind:
         if entries := [f"  {remark.subject}: {remark.text}" for remark in remarks if remark.kind is kind]:
-            lines += ["", kind.value, *entries]
+            lines += ["", *kind.value.splitlines(), *entries]
     return lines
 
 

@@ -174,9 +174,53 @@ def test_a_stored_list_of_topics_is_listed_and_removed_literally(ask, settled, t
     assert ask(f"acls add --topic {both} {rights}")[0] == 0
     settled(f"acls list --principal User:{topic}", lambda document: len(document["acls"]) == 3)
 
-    assert _names(ask(f"acls list --topic {both}")[1]) == [both]
+    assert _names(ask(f"acls list --topic {both}")[1]) == [f"{topic}-a", both, f"{topic}-b"]
+    assert _names(ask("acls list", "--topic", f'"{both}"')[1]) == [both]
     assert _names(ask(f"acls remove --topic {both} {rights} --yes")[1]) == [both]
     settled(f"acls list --principal User:{topic}", lambda document: len(document["acls"]) == 2)
+
+
+@pytest.mark.parametrize("pattern", ["literal", "prefixed"])
+def test_list_and_remove_take_the_list_of_topics_that_add_took(ask, settled, topic, pattern):
+    topics = f"--topic {topic}-a,{topic}-b, --resource-pattern-type {pattern}"
+    options, names = (
+        f"{topics} --allow-principal User:{topic} --operation Read,Write",
+        [f"{topic}-a", f"{topic}-b"],
+    )
+    assert ask(f"acls add {options}")[0] == 0
+    settled(f"acls list {topics}", lambda document: _names(document) == sorted(names * 2))
+
+    for flag in ("--dry-run", "--yes"):
+        code, removed = ask(f"acls remove {options} {flag}")
+        assert (code, _names(removed)) == (0, sorted(names * 2))
+        assert {acl["changed"] for acl in removed["acls"]} == {True}
+
+    settled(f"acls list --principal User:{topic}", lambda document: document == {"acls": []})
+
+
+@pytest.mark.parametrize("spelling", ["{0}-a,{0}-b", "{0}-a\r"], ids=["list", "untrimmed"])
+def test_remove_fails_while_a_stored_spelling_hides_a_grant(
+    ask, run, bootstrap, settled, topic, monkeypatch, spelling
+):
+    stored = spelling.format(topic)
+    options, listing = (
+        ("--topic", stored, "--allow-principal", f"User:{topic}"),
+        f"acls list --principal User:{topic}",
+    )
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("quorate.cli.commands.acls._new_targets", lambda target, _: [target])
+        assert ask("acls add", *options)[0] == 0
+    granted = _names(ask("acls add", *options)[1])
+    settled(listing, lambda document: _names(document) == sorted([stored, *granted]))
+
+    for flag in ("--dry-run", "--yes"):
+        first = run("acls", "remove", *options, flag, "--bootstrap", bootstrap, "--json")
+        assert (first.code, _names(first.json())) == (1, [stored])
+        assert f"ALLOW All on literal topic {topic}-a for" in first.err
+    settled(listing, lambda document: _names(document) == granted)
+
+    code, second = ask("acls remove --yes", *options)
+    assert (code, _names(second)) == (0, granted)
 
 
 @pytest.mark.parametrize(

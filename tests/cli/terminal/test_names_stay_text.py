@@ -46,6 +46,13 @@ def test_a_table_shows_a_name_as_text(name, shown, key, is_terminal, capsys, mon
 
 
 @each_name
+def test_a_result_shows_a_name_as_text(name, shown, capsys):
+    PRINTER.show({}, f"\nCreated user {name}.", Lines.of("Users:", name))
+
+    assert capsys.readouterr().out == f"\nCreated user {shown}.\nUsers:\n{shown}\n"
+
+
+@each_name
 def test_warnings_and_notes_show_a_name_as_text(name, shown, capsys):
     warn([f"user {name} is odd"])
     announce(f"Waiting for {name}.")

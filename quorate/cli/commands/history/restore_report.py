@@ -15,6 +15,7 @@ from quorate.cli.terminal.command_line import related
 from quorate.history.reader import LoadedState
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.configs import TOPIC
+from quorate.metadata.printable import Lines
 from quorate.metadata.records.declare import REDACTED
 from quorate.metadata.records.redaction import is_secret_config
 from quorate.procedures.undo.acl_order import AclStep
@@ -58,14 +59,14 @@ class Report:
     def summary(self, results: Sequence[Any], *, dry_run: bool) -> str:
         plan, done = self.plan, sum(item.error_code is ErrorCode.none for item in results)
         if self.unselected:
-            return (
-                "Nothing to restore in this selection. Names are exact, and a prefix needs\n"
-                "--resource-pattern-type prefixed. --user selects quotas, and --principal ACLs."
+            return Lines.of(
+                "Nothing to restore in this selection. Names are exact, and a prefix needs",
+                "--resource-pattern-type prefixed. --user selects quotas, and --principal ACLs.",
             )
         if plan.is_empty() and not plan.kept_acls:
-            return (
-                "Nothing to restore. If you expected a change, check the earlier state above:\n"
-                "it must be before the change that `quorate history show` lists."
+            return Lines.of(
+                "Nothing to restore. If you expected a change, check the earlier state above:",
+                "it must be before the change that `quorate history show` lists.",
             )
         if dry_run or not plan.steps:
             return "Nothing was changed."

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from quorate.admin.text import parsing
+from quorate.admin.text.parsing import is_digits
 from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.cli.commands.storage.kafka_broker import show_formatted_broker
 from quorate.cli.container.earlier_data import check_controller_volumes
@@ -25,6 +26,7 @@ from quorate.disks.kafka_disks.kafka_storage import format_kafka_broker
 from quorate.disks.metadata_logs.identity import check_cluster_id, controller_endpoint
 from quorate.metadata.command_errors import WrongUsage, option_value
 from quorate.metadata.ids import NodeId, uuid_to_text
+from quorate.metadata.printable import Lines
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
@@ -192,10 +194,10 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *
     if not plan.is_controller:
         return f"Formatted {subject}."
     if plan.static_voters:
-        return (
-            f"Formatted {subject}, to replace a lost disk in a static quorum.\n"
-            "It votes only after it has caught up with a leader, so it cannot start a new cluster.\n"
-            "If this voter's Kafka directory still exists, use `quorate storage take-over` instead."
+        return Lines.of(
+            f"Formatted {subject}, to replace a lost disk in a static quorum.",
+            "It votes only after it has caught up with a leader, so it cannot start a new cluster.",
+            "If this voter's Kafka directory still exists, use `quorate storage take-over` instead.",
         )
     if plan.quorum is Quorum.NONE:
         return f"Formatted {subject}. It gets its feature levels and users from the quorum that it joins."
@@ -257,7 +259,7 @@ def _features(
     _check_offered(METADATA_VERSION, metadata_version)
     others = []
     for name, text in levels.items():
-        if name not in SUPPORTED or not text.isdecimal():
+        if name not in SUPPORTED or not is_digits(text):
             feature_names = ", ".join(sorted(SUPPORTED))
             why = f"{name}={text}: the features are {feature_names}, and a level is a number"
             raise WrongUsage("Invalid --feature.", why=why)
