@@ -11,7 +11,7 @@ import typer
 from quorate.admin.client.config_impact import broker_config_impact, topic_config_impact
 from quorate.admin.client.configs import resources_request
 from quorate.admin.client.earlier_values import earlier_configs, node_addresses
-from quorate.admin.client.partitions import ALL_TOPICS
+from quorate.admin.client.reader import ClusterReader, read_topic_names
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text import parsing, value_warnings
@@ -545,19 +545,15 @@ def _type(name: str) -> ResourceType:
 
 async def _all_of_type(session: CommandSession, entities: list[_Entity]) -> list[_Entity]:
     """Expands each entity type that was given without a name to all entities of that type."""
-    if not any(entity.name == _ALL for entity in entities):
-        return entities
-    view = await session.read(ALL_TOPICS)
+    reader = ClusterReader(session)
     expanded: list[_Entity] = []
     for entity in entities:
         if entity.name != _ALL:
             expanded.append(entity)
         elif entity.type is ResourceType.TOPIC:
-            expanded += [
-                _Entity(entity.type, name) for name in sorted(topic.name or "" for topic in view.topics)
-            ]
+            expanded += [_Entity(entity.type, name) for name in await read_topic_names(reader)]
         elif entity.type is ResourceType.BROKER:
-            expanded += [_Entity(entity.type, str(broker.node_id)) for broker in view.brokers]
+            expanded += [_Entity(entity.type, str(id)) for id in sorted(await reader.unfenced_addresses())]
         else:
             expanded += await _list_entities(session, entity.type)
     return expanded

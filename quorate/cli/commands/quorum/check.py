@@ -302,28 +302,28 @@ def _command(*args: object) -> str:
 def _kept_lines(
     config: pathlib.Path, owner: Owner | None, *, has_options: bool, accepted: Sequence[str]
 ) -> Iterator[str]:
-    yield printable(f"Kept {config}, which exists already. To write it again, delete it.")
+    yield f"Kept {config}, which exists already. To write it again, delete it."
     if has_options:
         yield "--node-id, --address and --metadata-log-dir apply only to a new file."
     if accepted:
-        yield printable(
+        yield (
             f"--accept does not change it. Add {','.join(accepted)} to quorate.accepted.differences there."
         )
     if isinstance(file := load_file(config), ControllerFile):
-        yield from map(printable, unit_advice(config, file.config.metadata_log_dir, owner))
+        yield from unit_advice(config, file.config.metadata_log_dir, owner)
     yield ""
 
 
 def _written_lines(config: pathlib.Path, written: WrittenFile, owner: Owner | None) -> Iterator[str]:
     yield f"Wrote {config} from {written.source}. Only its owner can read it."
     for key, value in written.changed.items():
-        yield printable(f"  set {key} = {value}")
+        yield f"  set {key} = {value}"
     keys_by_reason: dict[str, list[str]] = {}
     for key, why in written.dropped.items():
         keys_by_reason.setdefault(why, []).append(f"{key} (line {written.lines[key]})")
     for why, keys in keys_by_reason.items():
-        yield printable(f"  dropped {', '.join(keys)}: {why}")
-    yield from map(printable, unit_advice(config, written.directory, owner))
+        yield f"  dropped {', '.join(keys)}: {why}"
+    yield from unit_advice(config, written.directory, owner)
     yield ""
 
 

@@ -174,7 +174,7 @@ def reading_command[**P](function: Callable[Concatenate[Reading, P], Awaitable[N
 
 def _stored_tree(printer: Printer, path: pathlib.Path) -> StoredTree:
     if not exists(path / META_PROPERTIES) and (logs := traced_directory(RealFiles(), path)):
-        announce(f"note: the member of {path} has its log in {printable(str(logs))}")
+        announce(f"note: the member of {path} has its log in {logs}")
         path = logs
     with printer.progress("Reading the log"):
         tree = read_state(path, printer.warn).tree
@@ -368,7 +368,7 @@ async def _check_schemes(zookeeper: KazooZooKeeper, acls: Mapping[str, tuple[Acl
             if error.code is ErrorCode.INVALID_ACL:
                 raise Refused(
                     "The target rejects an ACL of the dump, so nothing was loaded.",
-                    where=printable(path),
+                    where=path,
                     remedy=f"set up the scheme {printable(entry.scheme)} in the target's zoo.cfg; {_WITHOUT_ACLS}",
                 ) from None
             if error.code is not ErrorCode.NODE_EXISTS:
