@@ -250,10 +250,11 @@ async def _are_new(session: CommandSession, acls: Sequence[Acl]) -> dict[Acl, bo
     filters = dict.fromkeys(
         attrs.evolve(convert_acl(acl, DeleteAclsFilter), host_filter=None, operation=ANY) for acl in acls
     )
+    is_new: dict[Acl, bool] = {}
     async with reading_earlier_values(session) as reader:
         stored = set(await _describe_acls(reader, filters, latest=True))
-        return {acl: acl not in stored for acl in acls}
-    return {}
+        is_new = {acl: acl not in stored for acl in acls}
+    return is_new
 
 
 def _new_targets(target: Target, pattern: int) -> list[Target]:
