@@ -10,9 +10,11 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.config_impact import broker_addresses
 from quorate.admin.client.configs import resources_request
 from quorate.admin.client.guardrails import REQUEST_ERRORS
 from quorate.admin.client.partitions import NO_TOPICS
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.changes import StoredConfigs
@@ -21,6 +23,7 @@ from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.configs import DescribeConfigsResponse, DescribeConfigsResult
 from quorate.network.addresses import Address
+from quorate.network.sides import Side
 
 type ConfigResource = tuple[int, str]
 """A resource's type and name. The empty name of a broker is the cluster-wide default."""
@@ -79,6 +82,8 @@ async def node_addresses(session: Session, ids: Iterable[str]) -> dict[str, Addr
     wanted = set(ids)
     view = await session.client.describe(session.timeout_ms)
     addresses = {str(node.id): node.address for node in view.nodes}
+    if session.has_own_settings(Side.BROKERS):  # which may fit another listener
+        addresses |= await broker_addresses(ClusterReader(session))
     if wanted - addresses.keys():
         # A Kafka controller lists only controllers. This request finds a broker, or reports that one is needed.
         listed = await session.read(NO_TOPICS)
