@@ -253,7 +253,7 @@ async def _are_new(session: CommandSession, acls: Sequence[Acl]) -> dict[Acl, bo
     is_new: dict[Acl, bool] = {}
     async with reading_earlier_values(session) as reader:
         stored = set(await _describe_acls(reader, filters, latest=True))
-        is_new = {acl: acl not in stored for acl in acls}
+        is_new.update((acl, acl not in stored) for acl in acls)
     return is_new
 
 
