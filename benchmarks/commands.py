@@ -19,9 +19,9 @@ print(time.perf_counter() - began, usage.ru_utime + usage.ru_stime, usage.ru_max
 """A child's peak is at least its parent's memory, so the parent is small."""
 
 
-def run_measured(root: pathlib.Path, words: Sequence[str]) -> dict[str, float]:
+def run_measured(root: pathlib.Path, args: Sequence[str]) -> dict[str, float]:
     """Runs any program, and discards its output."""
-    command = [sys.executable, "-S", "-c", _LAUNCHER, *words]
+    command = [sys.executable, "-S", "-c", _LAUNCHER, *args]
     output = subprocess.run(command, cwd=root, stdout=subprocess.PIPE, check=True).stdout
     seconds, cpu_s, peak, code = output.split()
     return {

@@ -123,8 +123,8 @@ def _lines(programs: Mapping[str, Sequence[str]], line: str, **values: object) -
     return {side: of(program) for side, program in programs.items()}
 
 
-def _fixed(words: Sequence[str]) -> Line:
-    return lambda _run: words
+def _fixed(args: Sequence[str]) -> Line:
+    return lambda _run: args
 
 
 async def _medians(home: pathlib.Path, lines: Mapping[str, Line], times: int) -> dict[str, dict[str, float]]:

@@ -42,7 +42,7 @@ class Blocked(Refused):
         super().__init__(what, where=first.path, why=first.message, remedy=first.remedy)
 
     def text(self) -> str:
-        blocks = [
+        blocks: list[str] = [
             error_text("", where=blocker.path, why=blocker.message, remedy=blocker.remedy)
             for blocker in self.blockers[:_SHOWN]
         ]

@@ -114,7 +114,7 @@ async def recover_the_longest_log(cluster: SecuredCluster) -> None:
 
     election = f"{LONGEST_LOG} --topic long --partition 0"
     refused = (await cluster.run_as(ADMIN, f"{election} --allow-uncertain")).checked(1)
-    assert "--command-config" in refused.output
+    assert "--broker-command-config" in refused.output
 
     (elected,) = (await cluster.run(election))["partitions"]
     assert [log["end_offset"] for log in elected["replicas"]] == [None, 100, 200]

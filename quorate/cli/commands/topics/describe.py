@@ -95,8 +95,7 @@ async def describe_topics(
         reader, topic, topic_id, if_exists=if_exists, only_degraded=under_replicated or unavailable
     )
     ongoing = (await try_read_reassignments(session) if under_replicated else None) or {}
-    needs_min_isr = under_min_isr or at_min_isr
-    defaults = await reader.broker_defaults() if needs_min_isr else None
+    defaults = await reader.broker_defaults() if under_min_isr or at_min_isr else None
     partition_filter = _filters(
         ongoing,
         defaults,
