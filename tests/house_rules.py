@@ -38,6 +38,9 @@ SHELL_MODULES: Final = (
     "quorate.raft.node",
 )
 
+_MAY_CATCH_NEEDS_BROKER: Final = ("quorate/admin/client/reader.py", "quorate/network/cluster_client.py")
+"""The second raises it, and first tries the other addresses."""
+
 _PLUGIN: Final = "quorate.testing.plugin"
 _PACKAGE_OF_PLUGIN: Final = "quorate.testing"
 """The package exports the plugin's hook, and the plugin's fixtures use the package's public names, as a user does."""
@@ -300,6 +303,24 @@ def only_the_image_interprets_the_flag_of_a_controlled_shutdown(repository: Repo
             for line in module.text.splitlines():
                 if ".in_controlled_shutdown" in line and "in_controlled_shutdown=" not in line:
                     yield f"{module.path} reads in_controlled_shutdown: ask the registration's `state`"
+
+
+@rule
+def only_the_cluster_reader_catches_needs_broker(repository: Repository) -> Iterator[str]:
+    """A command that chose its own source would not know that source's gaps."""
+    for module in repository.source:
+        if "NeedsBroker" in module.text and str(module.path) not in _MAY_CATCH_NEEDS_BROKER:
+            for node in ast.walk(module.tree):
+                if any(re.search(r"\bNeedsBroker\b", ast.unparse(kind)) for kind in _caught_types(node)):
+                    yield f"{module.path} catches NeedsBroker: use ClusterReader"
+
+
+def _caught_types(node: ast.AST) -> Sequence[ast.expr]:
+    if isinstance(node, ast.ExceptHandler) and node.type:
+        return [node.type]
+    if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(("suppress", "isinstance")):
+        return node.args
+    return [node.cls] if isinstance(node, ast.MatchClass) else []
 
 
 # --- packaging

@@ -61,6 +61,8 @@ CLEAN: Final = {
     "metadata/image/defaults.json": "{}",
     "controller/server.py": SHELL + "from quorate.metadata import clock\nterminal = 1\n" + function_of(60),
     "controller/steps.py": SHELL + "class Step:\n    words: str\nnot_found = Step(words='one').words",
+    "quorate/network/cluster_client.py": SHELL + "try: call()\nexcept NeedsBroker: pass",
+    "controller/refusing.py": SHELL + "raise NeedsBroker(address)",
     "tests/README.md": "`benchmarks/` and `paper/`",
     "tests/rig.py": "found = 1",
     "tests/test_first.py": "from tests.rig import test_data",
@@ -92,6 +94,19 @@ VIOLATIONS: Final = [
         rules.only_the_image_interprets_the_flag_of_a_controlled_shutdown,
         {"controller/placing.py": SHELL + "usable = not broker.in_controlled_shutdown"},
         ["controller/placing.py reads in_controlled_shutdown: ask the registration's `state`"],
+    ),
+    *(
+        Violation(
+            rules.only_the_cluster_reader_catches_needs_broker,
+            {"controller/listing.py": code},
+            ["controller/listing.py catches NeedsBroker: use ClusterReader"],
+        )
+        for code in (
+            "try: read()\nexcept OSError, NeedsBroker: pass",
+            "with contextlib.suppress(cluster_client.NeedsBroker): read()",
+            "is_controller = isinstance(error, NeedsBroker)",
+            "match error:\n    case NeedsBroker(): pass",
+        )
     ),
     Violation(
         rules.no_init_file_holds_a_large_implementation,
