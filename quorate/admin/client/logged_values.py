@@ -1,6 +1,6 @@
 """Converts a metadata image to the values that brokers would describe (pure)."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from quorate.admin.client.brokers import BrokerList
@@ -19,14 +19,22 @@ from quorate.server.queries.partitions import INTERNAL_TOPICS
 _PARTITIONS_PER_PAGE: Final = 2_000
 
 
-def logged_brokers(image: MetadataImage) -> BrokerList:
+def logged_brokers(image: MetadataImage, preferred: Mapping[int, Address]) -> BrokerList:
+    """Lists each broker at its `preferred` address, or else at its first."""
     brokers = [broker for _, broker in sorted(image.cluster.brokers.items()) if broker.listeners]
+    listeners: dict[int, list[Address]] = {
+        broker.id: sorted(
+            (Address(listener.host, listener.port) for listener in broker.listeners),
+            key=lambda address: address != preferred.get(broker.id),
+        )
+        for broker in brokers
+    }
     return BrokerList(
         by_id={
             broker.id: DescribeClusterBroker(
                 broker_id=broker.id,
-                host=broker.listeners[0].host,
-                port=broker.listeners[0].port,
+                host=listeners[broker.id][0].host,
+                port=listeners[broker.id][0].port,
                 rack=broker.rack,
                 is_fenced=broker.fenced,
                 kind="lightweight" if broker.is_lightweight else "kafka",
@@ -35,10 +43,7 @@ def logged_brokers(image: MetadataImage) -> BrokerList:
         },
         has_fenced=True,
         is_complete=True,
-        listeners={
-            broker.id: [Address(listener.host, listener.port) for listener in broker.listeners]
-            for broker in brokers
-        },
+        listeners=listeners,
     )
 
 
@@ -85,8 +90,19 @@ def logged_topic(image: MetadataImage, topic: TopicImage, selection: Selection =
 
 
 def logged_topics(image: MetadataImage, names: Iterable[str] | None) -> dict[str, Topic]:
+    """Omits moves and eligible replicas, as Metadata does, so that no caller works only with this source."""
     topics = image.topics if names is None else filter(None, map(image.topics.by_name, names))
-    return {topic.name: logged_topic(image, topic) for topic in topics}
+    return {topic.name: _as_in_metadata(logged_topic(image, topic)) for topic in topics}
+
+
+def _as_in_metadata(topic: Topic) -> Topic:
+    partitions = [
+        part._replace(adding=(), removing=(), eligible=())
+        if part.adding or part.removing or part.eligible
+        else part
+        for part in topic.partitions
+    ]
+    return topic._replace(partitions=partitions)
 
 
 def logged_pages(

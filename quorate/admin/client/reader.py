@@ -24,6 +24,7 @@ from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.client.topic_pages import TopicPages
+from quorate.cluster.broker_listeners import logged_addresses
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.command_errors import Refused
@@ -293,10 +294,10 @@ class ClusterReader:
         """Returns the brokers in the log. Those that a broker lists too keep only the client's listener."""
         from quorate.admin.client.logged_values import logged_brokers
 
-        logged = logged_brokers(await self.image())
+        image = await self.image()
         if not self.has_topic_apis:
-            return logged
-        listed = await read_brokers(self.session)
+            return logged_brokers(image, await logged_addresses(self.session, image))
+        logged, listed = logged_brokers(image, {}), await read_brokers(self.session)
         listeners = {**logged.listeners, **{id: listed.addresses(id) for id in listed.by_id}}
         return attrs.evolve(logged, listeners=listeners)
 
