@@ -73,6 +73,12 @@ class MinIsr:
         """Returns the topic's value under this leader, or None if it is unknown."""
         return self.defaults.effective(self.by_topic.get(topic), leader)
 
+    def reported_under(self, topic: str, leader: int) -> int | None:
+        """Like `under`, but does not assume that a silent leader's configuration equals another broker's."""
+        setting = self.by_topic.get(topic)
+        is_stored = setting and setting.source in (ConfigSource.TOPIC, ConfigSource.DYNAMIC_DEFAULT_BROKER)
+        return self.under(topic, leader) if is_stored or leader in self.defaults.by_broker else None
+
 
 async def ask_brokers(
     session: Session, addresses: Mapping[int, Address], inheriting_topic: str | None = None

@@ -53,6 +53,7 @@ class BrokerFacts:
     """A partition appears more than once if brokers disagree about it. Each version must pass."""
     min_isr: MinIsr
     gaps: Sequence[Gap] = ()
+    lists_all_brokers: bool = False
 
 
 @attrs.frozen
@@ -80,15 +81,50 @@ def broker_obstacles(stop: Stop, facts: BrokerFacts) -> Iterator[Obstacle]:
     """Yields what the stop would do to the partitions, and what is unknown about that."""
     led = [part for part in facts.partitions if part.has_leader and part.topic not in stop.accepted]
     yield from _partition_obstacles(led, stop.brokers, facts)
-    if stop.racks and (unlisted := {id for part in led for id in part.isr} - facts.states.keys()):
+    yield from _successor_obstacles(led, stop.brokers, facts.states)
+    needed = (id for part in led for id in _needed_brokers(part, facts.states))
+    if stop.racks and (unlisted := {*needed} - facts.states.keys()):
         yield Obstacle(
             f"the rack of {node_names('broker', unlisted)} is unknown, because the cluster does not list it",
             "name the brokers with --broker, or use a listener that all brokers have",
             is_certain=False,
         )
-    if any(facts.states.get(id) is not NodeState.DOWN for id in stop.brokers):
+    may_stop_unlisted = bool(stop.racks) and not facts.lists_all_brokers
+    if may_stop_unlisted or any(facts.states.get(id) is not NodeState.DOWN for id in stop.brokers):
         gaps = (gap.without(stop.accepted) for gap in facts.gaps if gap.fact is Fact.PARTITIONS)
         yield from (_hidden_topics_obstacle(gap) for gap in gaps if gap)
+
+
+def _needed_brokers(part: Partition, states: Mapping[int, NodeState]) -> Sequence[int]:
+    """Returns the ISR, or all replicas if no member of it is known to run.
+
+    Once the controller has fenced these, it may elect another replica: an eligible one, or any in an unclean election.
+    """
+    is_served = any(states.get(id, NodeState.DOWN) is not NodeState.DOWN for id in part.isr)
+    return part.isr if is_served else part.replicas
+
+
+def _successor_obstacles(
+    partitions: Iterable[Partition], stopping: Set[int], states: Mapping[int, NodeState]
+) -> Iterator[Obstacle]:
+    running = {id for id in stopping if states.get(id) is not NodeState.DOWN}
+    endangered = [
+        part
+        for part in partitions
+        if not running.isdisjoint(part.replicas)
+        and running.isdisjoint(part.isr)
+        and not running.isdisjoint(_needed_brokers(part, states))
+    ]
+    if endangered:
+        keys = {part.key for part in endangered}
+        in_sync = _with_states({id for part in endangered for id in part.isr}, states)
+        yield Obstacle(
+            f"{partition_names(keys)} may need a stopping broker as the next leader; in sync: only {in_sync}",
+            f"wait until the controller has fenced the brokers that are down, or {_ACCEPT}. "
+            "For a broker that is not listed, use a listener that all brokers have",
+            is_certain=False,
+            partitions=keys,
+        )
 
 
 def _hidden_topics_obstacle(gap: Gap) -> Obstacle:

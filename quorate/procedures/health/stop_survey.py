@@ -13,6 +13,7 @@ from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.replication import STALLED_MS, read_metadata_lags, read_observations
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import node_names
+from quorate.cluster.leader_search import ask_leader
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.network.addresses import Address
 from quorate.procedures.health.stop_rules import (
@@ -63,7 +64,16 @@ async def _check_voters(session: Session, stop: Stop, quorum: QuorumView) -> lis
     session.reporter.warn(quorum.voter_notes())
     others = {voter.id for voter in quorum.voters if voter.id is not None} - stop.controllers
     heard = await heard_by_leader(session, others, only_voters=True)
-    return voter_obstacles(quorum, stop.controllers, {id for id in heard if heard[id]})
+    obstacles = voter_obstacles(quorum, stop.controllers, {id for id in heard if heard[id]})
+    if obstacles or await _has_same_leader(session, quorum):
+        return obstacles
+    return [Obstacle("the quorum's leader changed during the check", "repeat the command", is_certain=False)]
+
+
+async def _has_same_leader(session: Session, quorum: QuorumView) -> bool:
+    """A leader counts as in sync. If it has just been cut off, only its successor's report shows that."""
+    _, report = await ask_leader(session, session.timeout_ms)
+    return report.leader_epoch == quorum.leader_epoch
 
 
 async def _check_brokers(
@@ -87,7 +97,13 @@ async def _check_brokers(
         {part.topic for part in partitions if not stop.brokers.isdisjoint(part.isr)}
     )
     states = {id: probe.state for id, probe in probes.items()}
-    facts = BrokerFacts(states=states, partitions=partitions, min_isr=min_isr.under, gaps=reader.gaps)
+    facts = BrokerFacts(
+        states=states,
+        partitions=partitions,
+        min_isr=min_isr.reported_under,
+        gaps=reader.gaps,
+        lists_all_brokers=brokers.is_complete,
+    )
     return stop, [*broker_obstacles(stop, facts)]
 
 

@@ -1,150 +1,17 @@
-"""The rules of `cluster ok-to-stop`. For partitions, the control is what the controller does when the brokers stop."""
+"""The rules of `cluster ok-to-stop`. test_stop_property.py compares them with what a stop does."""
 
-import random
 from types import SimpleNamespace
 
 import attrs
 import pytest
 
-from quorate.admin.client.cluster_values import Fact, Gap, Partition, TopicPattern, partitions_of
-from quorate.admin.client.logged_values import logged_min_isr, logged_topics
+from quorate.admin.client.cluster_values import Fact, Gap, Partition, TopicPattern
 from quorate.admin.client.node_state import NodeState
 from quorate.admin.client.quorum_health import QuorumView, Replica
 from quorate.admin.client.reader import ClusterReader
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol import brokers, cluster, topics
-from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
-from quorate.metadata.records.features import ELR_VERSION
+from quorate.metadata.protocol import cluster
 from quorate.procedures.health.stop_rules import BrokerFacts, Stop, broker_obstacles, voter_obstacles
 from quorate.procedures.health.stop_survey import read_isrs
-from tests.controller.cluster_state import SESSION_MS
-from tests.controller.stepped_controller import SteppedController, codes, set_config
-from tests.rigs.sizes import size
-
-
-class RandomCluster:
-    """Brokers that run, have crashed or are fenced, with replicas that lag or move. A seed always gives the same."""
-
-    def __init__(self, seed):
-        rng, self.node = random.Random(seed), SteppedController().lead()
-        ids = range(1, rng.randint(3, 6) + 1)
-        self.running, self.minimums = {*ids}, {}
-        for id in ids:
-            self.node.broker(id)
-        if rng.random() < 0.5:
-            for feature, level in (("metadata.version", 25), (ELR_VERSION, 1)):
-                update = FeatureUpdateKey(feature=feature, max_version_level=level, upgrade_type=1)
-                assert not self.node.call(UpdateFeaturesRequest(feature_updates=(update,))).error_code
-        for name in "abc"[: rng.randint(1, 3)]:
-            factor = min(len(ids), rng.choice([1, 2, 3, 3, 3, 4, 4]))
-            self._create(name, [rng.sample(ids, factor) for _ in range(2)], rng.choice([1, 1, 2, 2, 3]))
-            if rng.random() < 0.2:
-                self._move(name, rng.sample(ids, factor))
-        self.crash(id for id in ids if rng.random() < 0.1)
-        self.expire_sessions()
-        for key, partition in self.partitions().items():
-            self.set_isr(key, [id for id in partition.isr if id == partition.leader or rng.random() < 0.85])
-        self.crash(id for id in ids if rng.random() < 0.1)
-        self.states = {id: NodeState.RESPONDS if id in self.running else NodeState.DOWN for id in ids}
-        self.named = {*rng.sample(ids, rng.choice([1, 1, 2]))}
-
-    def _create(self, name, replica_lists, minimum):
-        assignments = tuple(
-            topics.CreatableReplicaAssignment(partition_index=index, broker_ids=tuple(replicas))
-            for index, replicas in enumerate(replica_lists)
-        )
-        topic = topics.CreatableTopic(
-            name=name, num_partitions=-1, replication_factor=-1, assignments=assignments
-        )
-        for request in (
-            topics.CreateTopicsRequest(topics=(topic,)),
-            set_config(name, "min.insync.replicas", str(minimum)),
-        ):
-            assert codes(self.node.call(request)) == [ErrorCode.none]
-        self.minimums[name] = minimum
-
-    def _move(self, name, replicas):
-        partition = topics.ReassignablePartition(partition_index=0, replicas=tuple(replicas))
-        topic = topics.ReassignableTopic(name=name, partitions=(partition,))
-        self.node.call(topics.AlterPartitionReassignmentsRequest(timeout_ms=1_000, topics=(topic,)))
-
-    @property
-    def image(self):
-        return self.node.controller.committed_image
-
-    def partitions(self):
-        return {
-            (topic.name, index): part for topic in self.image.topics for index, part in topic.partitions()
-        }
-
-    def set_isr(self, key, members):
-        partition = self.partitions()[key]
-        if partition.leader < 0:
-            return
-        change = brokers.AlterPartitionRequestPartitionData(
-            partition_index=key[1],
-            leader_epoch=partition.leader_epoch,
-            partition_epoch=partition.partition_epoch,
-            new_isr_with_epochs=tuple(brokers.BrokerState(broker_id=id, broker_epoch=-1) for id in members),
-        )
-        topic = brokers.AlterPartitionRequestTopicData(
-            topic_id=self.image.topics.by_name(key[0]).id, partitions=(change,)
-        )
-        epoch = self.image.cluster.broker(partition.leader).epoch
-        self.node.call(
-            brokers.AlterPartitionRequest(broker_id=partition.leader, broker_epoch=epoch, topics=(topic,))
-        )
-
-    def crash(self, ids):
-        self.running -= {*ids}
-
-    def expire_sessions(self):
-        for _ in range(3):
-            self.node.pass_time(SESSION_MS // 2)
-            for id in sorted(self.running):
-                self.node.call(self.node.heartbeat(id))
-
-    def stop_named(self, *, gracefully):
-        for id in sorted(self.named & self.running) if gracefully else ():
-            self.node.call(self.node.heartbeat(id, want_shut_down=True))
-        self.crash(self.named)
-        self.expire_sessions()
-
-    def isrs(self):
-        return {key: {*part.isr} if part.leader >= 0 else set() for key, part in self.partitions().items()}
-
-    def is_writable(self, key):
-        partition = self.partitions()[key]
-        required = min(self.minimums[key[0]], len(partition.replicas))
-        return partition.leader in self.running and len(partition.isr) >= required
-
-    def obstacles(self):
-        facts = BrokerFacts(
-            states=self.states,
-            partitions=[*partitions_of(logged_topics(self.image, None)).values()],
-            min_isr=lambda topic, _: logged_min_isr(self.image, topic).value,
-        )
-        return [*broker_obstacles(Stop(brokers=self.named), facts)]
-
-
-def test_a_stop_is_refused_for_exactly_the_partitions_that_it_harms():
-    """A partition is harmed if it rejects writes after the stop, and lacks an ISR member that it would have kept."""
-    seen = set()
-    for seed in range(size(100, full=3_000)):
-        stopped, control = RandomCluster(seed), RandomCluster(seed)
-        obstacles, before = stopped.obstacles(), stopped.isrs()
-        stopped.stop_named(gracefully=seed % 2)
-        control.expire_sessions()
-
-        kept, left = control.isrs(), stopped.isrs()
-        harmed = {
-            key for key in before if not stopped.is_writable(key) and (before[key] & kept[key]) - left[key]
-        }
-        assert {key for obstacle in obstacles for key in obstacle.partitions} == harmed, seed
-        assert all(obstacle.is_certain for obstacle in obstacles), seed
-        seen |= {obstacle.is_lasting for obstacle in obstacles} or {None}
-    assert seen == {True, False, None}
-
 
 UP, DOWN, HIDDEN = NodeState.RESPONDS, NodeState.DOWN, NodeState.UNREACHABLE
 
@@ -272,6 +139,31 @@ def test_a_gap_counts_only_if_it_could_change_the_answer(gap, state, accepted, b
 
     assert [obstacle.topics for obstacle in obstacles] == blocking
     assert not any(obstacle.is_certain for obstacle in obstacles)
+
+
+@pytest.mark.parametrize("lists_all_brokers", [True, False])
+def test_a_rack_that_seems_down_may_have_an_unlisted_broker_with_a_hidden_topic(lists_all_brokers):
+    facts = BrokerFacts(
+        states={1: DOWN},
+        partitions=[],
+        min_isr=lambda *_: 1,
+        gaps=[_ACLS],
+        lists_all_brokers=lists_all_brokers,
+    )
+    assert any(broker_obstacles(Stop(brokers={1}, racks={"east"}), facts)) != lists_all_brokers
+
+
+@pytest.mark.parametrize(
+    ("leader", "may_stop"), [({2: UP}, True), ({2: HIDDEN}, True), ({2: DOWN}, False), ({}, False)]
+)
+def test_a_lagging_replica_may_stop_only_while_an_in_sync_one_runs(leader, may_stop):
+    partitions = [Partition("t", 0, 2, (1, 2), (2,))]
+    facts = BrokerFacts(states={1: UP} | leader, partitions=partitions, min_isr=lambda *_: 2)
+    obstacles = [*broker_obstacles(Stop(brokers={1}), facts)]
+
+    assert [(obstacle.is_certain, obstacle.topics) for obstacle in obstacles] == [(False, {"t"})] * (
+        not may_stop
+    )
 
 
 @pytest.mark.parametrize(("racks", "is_known"), [({"east"}, False), (set(), True)])

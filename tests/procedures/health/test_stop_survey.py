@@ -49,7 +49,7 @@ def harmed(monkeypatch):
             ),
             probe=returning(dict.fromkeys(listed, BrokerProbe(False, NodeState.RESPONDS, Address("h", 1)))),
             partitions=returning({part.key: part for part in partitions}),
-            min_isr=returning(SimpleNamespace(under=lambda topic, leader: 2)),
+            min_isr=returning(SimpleNamespace(reported_under=lambda topic, leader: 2)),
         )
         lags = {id: MetadataLag(1, STALLED_MS - (id not in stalled)) for id in _BROKERS}
         monkeypatch.setattr(stop_survey, "read_metadata_lags", returning(lags))
