@@ -96,9 +96,15 @@ def _stored(result: DescribeConfigsResult) -> StoredConfigs:
     source = (
         _OWN_SOURCES[result.resource_type] if result.resource_name else ConfigSource.DYNAMIC_DEFAULT_BROKER
     )
-    return {
+    stored = {
         config.name: synonym.value
         for config in result.configs
         for synonym in config.synonyms
         if (synonym.name, synonym.source) == (config.name, source)
+    }
+    # Before Kafka 4.0, the configs of client metrics have no synonyms.
+    return stored | {
+        config.name: config.value
+        for config in result.configs
+        if not config.synonyms and config.config_source == source
     }
