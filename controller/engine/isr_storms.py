@@ -6,6 +6,7 @@ a small request does. That makes small requests about twice as fast. Records and
 
 **Overtaking.** Short requests of other connections go ahead of a large one, so that a config or a heartbeat does not
 wait for a whole storm. They do so once for each request that reaches the head of the queue, so none starves.
+A large request also waits while a fenced broker still leads partitions, because those accept no writes meanwhile.
 
 Safety rule: a connection's requests keep their order. Any other order is one that the network could have caused. If a
 fence, a shutdown, an election or a reassignment gets ahead and changes the partition, it raises the partition epoch,
@@ -40,6 +41,8 @@ def next_group(leadership: Leadership, limits: EngineLimits, outcome: Outcome) -
         if type(pending.request) is not AlterPartitionRequest or pending.deadline_ms <= outcome.now_ms:
             break
         cost = leadership.cost(pending)
+        if is_large(pending, limits) and leadership.tasks.is_moving_leaders:
+            break
         spent = group_cost + outcome.cost if is_large(pending, limits) else group_cost
         if spent >= limits.isr_cost or cost > limits.long_cost:
             break

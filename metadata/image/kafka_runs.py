@@ -86,6 +86,8 @@ class _CachedBatch(NamedTuple):
     batch_bytes: int
     append_time_ms: int
     records: Sequence[AnyRecord | Run]
+    usual_changes: int
+    """The partition changes that have no field for the general encoder, such as new replicas."""
 
 
 class RecentBatches:
@@ -103,8 +105,10 @@ class RecentBatches:
 
     def add(self, batch: RecordBatch, records: Sequence[AnyRecord | Run]) -> None:
         """Keeps the records of a batch."""
+        changes = (flat for record in records if type(record) is Run for flat in record.changes)
+        usual_changes = [flat[NEW_REPLICAS:NEW_ELIGIBLE] for flat in changes].count(NO_RARE_CHANGE)
         self._batches[batch.base_offset, batch.epoch] = _CachedBatch(
-            len(batch.data), batch.append_time_ms, records
+            len(batch.data), batch.append_time_ms, records, usual_changes
         )
         self._bytes += len(batch.data)
         self.evict(batch.append_time_ms)
@@ -123,15 +127,12 @@ class RecentBatches:
     def cost(self, batch: RecordBatch) -> int | None:
         """Returns the work of converting a batch, in records that have to be decoded first.
 
-        It returns None unless the batch is kept, and has only partition changes.
+        It returns None unless the batch is kept, and has only usual partition changes.
         """
         cached = self._batches.get((batch.base_offset, batch.epoch))
-        if cached is None:
+        if cached is None or cached.usual_changes < batch.record_count:
             return None
-        changes = sum([len(record.changes) for record in cached.records if type(record) is Run])
-        if changes < batch.record_count:
-            return None
-        return 1 + max(changes, cached.batch_bytes // _BYTES_PER_CHANGE) // _CHANGES_PER_RECORD
+        return 1 + max(cached.usual_changes, cached.batch_bytes // _BYTES_PER_CHANGE) // _CHANGES_PER_RECORD
 
     def take(self, batch: RecordBatch) -> Sequence[AnyRecord | Run] | None:
         """Returns the records of a batch and forgets them, or returns None if they are not kept."""

@@ -221,7 +221,7 @@ def _engine_limits(options: WorldOptions) -> EngineLimits:
         records_per_turn=3,
         partitions_per_slice=options.partitions_per_slice,
         long_cost=options.long_request_cost,
-        large_isr_bytes=100,
+        large_isr_bytes=90,  # a change to an ISR of three is large
         record_group=BatchLimit(2, 2_000),
         batch_records=2,
     )

@@ -292,6 +292,16 @@ def test_the_leaders_own_changes_count_as_cheap_to_convert():
     assert not KafkaBatches().within([changes], MAX_INLINE_RECORDS)
 
 
+def test_changes_of_replicas_are_not_converted_at_once():
+    cluster, count = cluster_with_brokers(), MAX_INLINE_RECORDS + 1
+    cluster.add_topic("t", *[(1, 3, 4)] * count, isr=(1, 4), adding_replicas=(3,), removing_replicas=(4,))
+    node = leader_of(cluster)
+    node.call(shrink(node, 0, count))  # the new ISR completes each reassignment
+
+    assert node.log[-1].record_count == count
+    assert not KafkaBatches(recent=node.controller.recent_batches).within(node.log[-1:], MAX_INLINE_RECORDS)
+
+
 # ---- turns and overtaking
 
 
@@ -336,6 +346,28 @@ def test_short_requests_of_other_connections_overtake_a_storm():
     while node.controller.queue_length:
         take_turn(node)
     assert [*node.responses][-2:] == own
+
+
+def test_large_requests_wait_until_a_fenced_broker_leads_no_partition():
+    cluster = cluster_with_brokers()
+    cluster.add_topic("t", *[(1, 2, 3)] * 3 * LARGE)
+    cluster.add_topic("led by 4", *[(4, 5, 6)] * 100)
+    node = leader_of(cluster, partitions_per_slice=10)
+    node.submit(node.heartbeat(4, want_fence=True), connected=Connection())
+    take_turn(node)
+    short = node.submit(shrink(node, 2 * LARGE), connected=Connection())
+    storm = submit_storm(node, 2)
+    later = node.submit(set_config("t", "retention.ms", "1"), connected=Connection())
+
+    while node.responses.keys().isdisjoint(storm):
+        leaders = {
+            part.leader for _, part in node.controller.newest_image.topics.by_name("led by 4").partitions()
+        }
+        assert 4 in leaders or node.responses.keys() >= {short, later}
+        take_turn(node)
+
+    moved = node.controller.newest_image.topics.by_name("led by 4")
+    assert {partition.leader for _, partition in moved.partitions()} == {5}
 
 
 def test_an_overtaken_change_is_rejected_if_its_partition_has_changed():
