@@ -106,7 +106,7 @@ class RecentBatches:
     def add(self, batch: RecordBatch, records: Sequence[AnyRecord | Run]) -> None:
         """Keeps the records of a batch."""
         changes = (flat for record in records if type(record) is Run for flat in record.changes)
-        usual_changes = [flat[NEW_REPLICAS:NEW_ELIGIBLE] for flat in changes].count(NO_RARE_CHANGE)
+        usual_changes = sum([flat[NEW_REPLICAS:NEW_ELIGIBLE] == NO_RARE_CHANGE for flat in changes])
         self._batches[batch.base_offset, batch.epoch] = _CachedBatch(
             len(batch.data), batch.append_time_ms, records, usual_changes
         )

@@ -5,19 +5,21 @@ depends only on the ACLs that match it. So it is enough to try one name that onl
 prefix, and each literal name that the list lacks.
 """
 
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Any, Final
 
 import attrs
 
 from quorate.admin.client.cluster_values import Fact, Gap, TopicPattern
 from quorate.admin.client.partitions import topics_request
-from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.metadata.acls.permissions import ANY, Pattern, Resource
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.topic_names import ILLEGAL_CHARACTER, is_topic_name
+
+type Send = Callable[[Any], Awaitable[Any]]
+"""Sends a request to the node that lists the topics. Another one may have other ACLs or super users."""
 
 _UNUSED: Final = "~quorate-unused"
 """No topic has a tilde, so no longer prefix matches a name that continues with this."""
@@ -37,21 +39,21 @@ UNKNOWN_ACLS: Final = Gap(
 class HiddenTopicSearch:
     """Is started before the topics are listed, so that it need not remember their names."""
 
-    _session: Session
+    _send: Send
     _gap: Gap | None = None
     _literals: set[str] = attrs.Factory(set)
     _prefixes: set[str] = attrs.Factory(set)
 
     @classmethod
-    async def start(cls, session: Session, *, is_restricted: bool) -> HiddenTopicSearch:
+    async def start(cls, send: Send, *, is_restricted: bool) -> HiddenTopicSearch:
         """Reads the ACLs of topics. A principal that `is_restricted` sends nothing, since a denial would be logged."""
         if is_restricted:
-            return cls(session, UNKNOWN_ACLS)
-        search = cls(session)
+            return cls(send, UNKNOWN_ACLS)
+        search = cls(send)
         if await search._denied([_UNUSED]):
-            return cls(session, _DENIED_BY_DEFAULT)
+            return cls(send, _DENIED_BY_DEFAULT)
         try:
-            response = await session.read(_TOPIC_ACLS)
+            response = await send(_TOPIC_ACLS)
         except RequestRejected as error:
             if error.code is not ErrorCode.unsupported_version:
                 raise
@@ -59,7 +61,7 @@ class HiddenTopicSearch:
         if response.error_code not in (ErrorCode.none, ErrorCode.security_disabled):
             text = f"the ACLs could not be listed ({response.error_code.name.upper()}), and may hide topics"
             is_denied = response.error_code is ErrorCode.cluster_authorization_failed
-            return cls(session, UNKNOWN_ACLS if is_denied else Gap(Fact.PARTITIONS, text))
+            return cls(send, UNKNOWN_ACLS if is_denied else Gap(Fact.PARTITIONS, text))
         for resource in response.resources:
             name = resource.resource_name
             if resource.pattern_type == Pattern.PREFIXED and not ILLEGAL_CHARACTER.search(name):
@@ -83,6 +85,6 @@ class HiddenTopicSearch:
         return [
             topic.name or ""
             for part in in_parts(names)
-            for topic in (await self._session.read(topics_request(part))).topics
+            for topic in (await self._send(topics_request(part))).topics
             if topic.error_code is ErrorCode.topic_authorization_failed
         ]

@@ -294,7 +294,8 @@ class QuorumView:
     def voter_notes(self) -> list[str]:
         """Returns a note for each running voter if this host reaches none of them. Clients need only brokers."""
         return [
-            f"Voter {voter.id} is unreachable from this host at {voter.address}, so its status is the leader's report."
+            f"Voter {voter.id} is unreachable from this host at {voter.address}, so its status is the leader's report. "
+            f"The cause: {voter.not_asked.rstrip('.')}."
             for voter in self.voters
             if voter.not_asked and voter.id not in self.unreachable_voters
         ]

@@ -16,7 +16,7 @@ import attrs
 from quorate.admin.client.authorized_operations import is_allowed_on_cluster, may_describe_configs
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.cluster_values import Fact, Gap, Partition, Selection, Source, Topic, partitions_of
-from quorate.admin.client.hidden_topics import HiddenTopicSearch
+from quorate.admin.client.hidden_topics import HiddenTopicSearch, Send
 from quorate.admin.client.min_isr import BrokerDefaults, MinIsr, ask_brokers, read_topic_settings
 from quorate.admin.client.partitions import ALL_TOPICS, NO_TOPICS, topic_of, topics_request
 from quorate.admin.client.reassignments import Ongoing, read_reassignments, try_read_reassignments, with_move
@@ -65,8 +65,6 @@ class _Seen:
     probes: dict[int, BrokerProbe] | None = None
     ongoing: Ongoing | None = None
     defaults: BrokerDefaults | None = None
-    has_searched: bool = False
-    """Whether it has looked for hidden topics."""
 
 
 class ClusterReader:
@@ -182,8 +180,13 @@ class ClusterReader:
             Refused: a named topic may not be described.
         """
         names = None if names is None else sorted(set(names))
-        if at is not None or not await self._reads_log():
-            return await self._described_topics(names, at, may_lag=may_lag)
+        session = self.session
+        if at is not None:
+            return await self._described_topics(
+                names, lambda request: session.client.call_at(at, request, session.timeout_ms)
+            )
+        if not await self._reads_log():
+            return await self._described_topics(names, session.read if may_lag else session.write)
         from quorate.admin.client.logged_values import logged_topics
 
         return logged_topics(await self.image(), names)
@@ -222,14 +225,11 @@ class ClusterReader:
             self._seen.ongoing = await read_reassignments(self.session)
         return self._seen.ongoing
 
-    async def look_for_hidden_topics(self, listed: Iterable[str] = ()) -> Gap | None:
-        """Notes and returns the gap of a list of all topics. The `listed` ones are known to be visible."""
+    async def look_for_hidden_topics(self) -> Gap | None:
+        """Notes and returns the gap that `topics` would have."""
         if await self._reads_log():
             return None
-        search = await self._start_search()
-        search.note_listed(listed)
-        self._seen.has_searched = True
-        return self._note(await search.finish())
+        return self._note(await (await self._start_search(self.session.write)).finish())
 
     # ---- configs
 
@@ -315,25 +315,20 @@ class ClusterReader:
             )
         return self._is_restricted
 
-    async def _start_search(self) -> HiddenTopicSearch:
-        return await HiddenTopicSearch.start(self.session, is_restricted=await self._lacks_cluster_describe())
+    async def _start_search(self, send: Send) -> HiddenTopicSearch:
+        return await HiddenTopicSearch.start(send, is_restricted=await self._lacks_cluster_describe())
 
-    async def _described_topics(
-        self, names: Sequence[str] | None, at: Address | None, *, may_lag: bool
-    ) -> dict[str, Topic]:
-        session = self.session
-        request = ALL_TOPICS if names is None else topics_request(names)
-        if at is not None:
-            response = await session.client.call_at(at, request, session.timeout_ms)
-        else:
-            response = await (session.read if may_lag else session.write)(request)
+    async def _described_topics(self, names: Sequence[str] | None, send: Send) -> dict[str, Topic]:
+        response = await send(ALL_TOPICS if names is None else topics_request(names))
         topics = {}
         for topic in response.topics:
             if topic.error_code is not ErrorCode.unknown_topic_or_partition:
                 check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
                 topics[topic.name or ""] = topic_of(topic)
-        if names is None and not self._seen.has_searched:
-            await self.look_for_hidden_topics(topics)
+        if names is None:
+            search = await self._start_search(send)
+            search.note_listed(topics)
+            self._note(await search.finish())
         return topics
 
     async def _scan_nodes(
@@ -342,7 +337,7 @@ class ClusterReader:
         selection: Selection,
         is_wanted: Callable[[str], bool],
     ) -> None:
-        search = await self._start_search()
+        search = await self._start_search(self.session.read)
         is_restricted = await self._lacks_cluster_describe()
         pages = TopicPages(self.session, selection, is_wanted, is_restricted, search.note_listed)
         while not pages.is_finished:

@@ -27,7 +27,7 @@ from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import Failure, FailureKind
-from quorate.procedures.health.lost_users import check_users, rejected_user
+from quorate.procedures.health.lost_users import accepts_broker_settings, check_users, rejected_user
 from quorate.procedures.health.wait_rules import min_isr_warnings, replica_obstacles
 
 
@@ -101,7 +101,9 @@ async def _observe_broker(reader: ClusterReader, broker: int, only: int | None) 
         ]
     responses = await session.call_each({id: addresses[id] for id in sorted(required)}, lambda _: NO_TOPICS)
     failures = {id: response for id, response in responses.items() if isinstance(response, Failure)}
-    if (user := rejected_user(session, failures.get(broker))) and await _any_responds(session, addresses):
+    if (user := rejected_user(session, failures.get(broker))) and await _is_password_right(
+        session, addresses
+    ):
         return Observation([f"broker {broker} rejects the user {user}"], lost_user=user)
     if sum(failure.kind is FailureKind.AUTHENTICATION_FAILED for failure in failures.values()) == len(
         required
@@ -119,9 +121,10 @@ async def _observe_broker(reader: ClusterReader, broker: int, only: int | None) 
     return Observation([*replica_obstacles(at_broker.values(), only)], at_broker)
 
 
-async def _any_responds(session: Session, addresses: Mapping[int, Address]) -> bool:
+async def _is_password_right(session: Session, addresses: Mapping[int, Address]) -> bool:
     responses = await session.call_each(addresses, lambda _: NO_TOPICS)
-    return not all(isinstance(response, Failure) for response in responses.values())
+    responding = (addresses[id] for id, response in responses.items() if not isinstance(response, Failure))
+    return accepts_broker_settings(session, responding)
 
 
 async def _reassignments(session: Session) -> Ongoing:

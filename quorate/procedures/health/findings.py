@@ -1,7 +1,6 @@
 """What `quorate cluster health` has found out about a cluster, and what it could not check (pure)."""
 
 from collections import Counter
-from typing import TYPE_CHECKING
 
 import attrs
 
@@ -12,9 +11,6 @@ from quorate.admin.text.partition_files import TopicPartition
 from quorate.procedures.health.causes import Diagnosis
 from quorate.procedures.health.topic_health import Condition, TopicHealth
 from quorate.procedures.replicas.waits import Wait
-
-if TYPE_CHECKING:
-    from quorate.network.cluster_client import ClusterView
 
 
 @attrs.define
@@ -40,8 +36,9 @@ class Survey:
 
     cluster_id: str | None = None
     quorum: QuorumView | None = None
-    zookeeper_mode: ClusterView | None = None
-    """A broker's description of the cluster, if it has no quorum."""
+    zookeeper_mode: bool = False
+    controller_broker: int | None = None
+    """The broker that is the controller in ZooKeeper mode."""
     diagnosis: Diagnosis | None = None
     totals: PartitionTotals | None = None
     moves: int | None = None
@@ -71,5 +68,5 @@ class Survey:
     @property
     def lacks_controller(self) -> bool:
         if self.zookeeper_mode:
-            return self.zookeeper_mode.controller is None
+            return self.controller_broker is None
         return self.quorum is not None and self.quorum.leader_id is None

@@ -1,7 +1,7 @@
 """Finds the SCRAM users that a broker has lost. A bug in Kafka drops other users when it replays a user's deletion."""
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 import attrs
@@ -56,6 +56,14 @@ def rejected_user(session: Session, failure: Failure | None) -> str | None:
     security = session.broker_security
     user = security.scram_user if isinstance(security, ClientAuthenticator) else None
     return user if user and failure and f"rejected the user {user}" in failure.text else None
+
+
+def accepts_broker_settings(session: Session, responding: Iterable[Address]) -> bool:
+    """Tells whether one of these brokers was reached with the brokers' settings. Otherwise those may be wrong."""
+    sides = session.sides
+    return any(
+        sides is None or sides.security_at(address) is session.broker_security for address in responding
+    )
 
 
 def voter_addresses(quorum: QuorumView | None, *kinds: Implementation) -> dict[int, Address]:

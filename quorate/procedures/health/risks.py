@@ -19,7 +19,12 @@ from quorate.metadata.protocol.configs import DescribeConfigsResponse
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION, parse_metadata_version
 from quorate.network.failures import Failure
 from quorate.procedures.health.findings import Survey
-from quorate.procedures.health.lost_users import check_users, rejected_user, voter_addresses
+from quorate.procedures.health.lost_users import (
+    accepts_broker_settings,
+    check_users,
+    rejected_user,
+    voter_addresses,
+)
 from quorate.procedures.replicas.throttle import RATES, dynamic_rates
 
 _ELR_SUPPORT: Final = {ELR_VERSION: 1, METADATA_VERSION: parse_metadata_version("4.1")}
@@ -40,10 +45,12 @@ async def add_risks(reader: ClusterReader, survey: Survey) -> None:
     users = await check_users(reader, survey.quorum, brokers)
     for id, why in users.unlisted.items():
         survey.unchecked[Fact.USERS] = f"broker {id} did not list them: {why}"
-    survey.lost_users = users.lost | {
+    survey.lost_users = users.lost
+    is_password_right = accepts_broker_settings(session, brokers.values())
+    survey.lost_users |= {
         (id, user)
         for id, probe in survey.diagnosis.probes.items()
-        if not probe.is_fenced and (user := rejected_user(session, probe.failure))
+        if is_password_right and not probe.is_fenced and (user := rejected_user(session, probe.failure))
     }
     if survey.moves == 0:
         responses = await session.call_each(brokers, lambda id: node_configs_request(id, *RATES))

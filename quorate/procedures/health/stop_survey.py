@@ -87,7 +87,7 @@ async def _check_brokers(
     probes = dict(await reader.probe())
     for id in (probes.keys() & await _leaving_brokers(reader.session, quorum)) - stop.brokers:
         probes[id] = attrs.evolve(probes[id], state=NodeState.DOWN, address=None)
-    partitions = await read_isrs(reader, stop, serving_addresses(probes))
+    partitions = await read_isrs(reader, stop, quorum, serving_addresses(probes))
     # A broker omits those without its listener, and Kafka 3.9 the fenced ones. So a replica reveals a broker too.
     holders = {id for part in partitions for id in part.replicas}
     if unknown := stop.brokers - probes.keys() - holders:
@@ -113,9 +113,14 @@ async def _leaving_brokers(session: Session, quorum: QuorumView) -> set[int]:
     return stalled.union(await read_observations(session, quorum, DELAYED_SHUTDOWNS))
 
 
-async def read_isrs(reader: ClusterReader, stop: Stop, brokers: Mapping[int, Address]) -> list[Partition]:
+async def read_isrs(
+    reader: ClusterReader, stop: Stop, quorum: QuorumView, brokers: Mapping[int, Address]
+) -> list[Partition]:
     """Asks the active controller if it can, or else some of these brokers, preferably those that keep running."""
-    if await reader.source() is not Source.BROKERS:
+    source = await reader.source()
+    # Under a Kafka leader, a Quorate follower would answer, and that may lag like a broker.
+    kafka_leads = any(voter.leads and voter.kind is Implementation.KAFKA for voter in quorum.voters)
+    if source is Source.LOG or (source is Source.CONTROLLER and not (kafka_leads and brokers)):
         return [*(await reader.partitions()).values()]
     asked = [id for id in brokers if id not in stop.brokers] or [*brokers]
     if not asked:

@@ -32,7 +32,8 @@ async def survey_cluster(reader: ClusterReader) -> Survey:
     try:
         survey.quorum = await with_broker_findings(session, await reader.quorum())
     except InZooKeeperMode:
-        survey.zookeeper_mode = await session.client.describe(session.timeout_ms)
+        controller = (await session.client.describe(session.timeout_ms)).controller
+        survey.zookeeper_mode, survey.controller_broker = True, None if controller is None else controller.id
     except (RequestRejected, Refused) as error:
         survey.unchecked[Fact.VOTERS] = _reason(error, "DESCRIBE on the cluster")
     survey.cluster_id = survey.quorum.cluster_id if survey.quorum else await session.cluster_id()

@@ -25,7 +25,6 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponseTopic,
 )
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
-from quorate.network.cluster_client import ClusterView
 from quorate.network.failures import Failure, FailureKind
 from quorate.procedures.health.causes import Diagnosis
 from quorate.procedures.health.findings import Survey
@@ -200,7 +199,7 @@ def test_a_degraded_partition_is_a_consequence_of_one_cause(probes, failed_disks
         (Survey(diagnosis=Diagnosis({}, {})), ["No broker is registered."]),
         (Survey(diagnosis=Diagnosis({1: _UP, 2: _DEAD}, {})), ["Broker 2 is down."]),
         (
-            Survey(zookeeper_mode=ClusterView(cluster_id="c", controller_id=-1, nodes=())),
+            Survey(zookeeper_mode=True),
             ["No broker is the controller."],
         ),
     ],

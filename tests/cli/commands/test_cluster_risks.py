@@ -19,8 +19,10 @@ from quorate.metadata.protocol.credentials import (
 from quorate.metadata.records.features import ELR_VERSION
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure, FailureKind
+from quorate.network.sides import Side, Sides
 from quorate.procedures.health.causes import Diagnosis
 from quorate.procedures.health.findings import Survey
+from quorate.procedures.health.lost_users import accepts_broker_settings
 from quorate.procedures.health.problems import problems_of
 from quorate.procedures.health.risks import add_risks
 from tests.cli.command import dev_cluster
@@ -85,7 +87,18 @@ async def test_without_the_metadata_the_brokers_are_compared(autojump_clock, res
     quorum = QuorumView(cluster_id="c", leader_id=9, leader_epoch=1, high_watermark=1, replicas=())
     survey = Survey(quorum=quorum, diagnosis=Diagnosis({1: probe, 2: probe}, {}), moves=1)
 
-    await add_risks(ClusterReader(SimpleNamespace(call_each=call_each, broker_security=None)), survey)
+    await add_risks(
+        ClusterReader(SimpleNamespace(call_each=call_each, broker_security=None, sides=None)), survey
+    )
 
     assert (survey.lost_users, survey.is_complete) == (lost, is_complete)
     assert [problem.kind for problem in problems_of(survey)] == ["users"] * bool(lost)
+
+
+@pytest.mark.parametrize(("ports", "is_evidence"), [((1,), False), ((1, 2), True), ((), False)])
+def test_a_rejected_user_is_lost_only_if_another_broker_accepts_the_same_settings(ports, is_evidence):
+    sides = Sides([Address("b", 1)], "right password", {Side.BROKERS: "mistyped password"})
+    sides.note(Side.BROKERS, [Address("b", 1), Address("b", 2)])
+    session = SimpleNamespace(sides=sides, broker_security=sides.security_of(Side.BROKERS))
+
+    assert accepts_broker_settings(session, [Address("b", port) for port in ports]) == is_evidence

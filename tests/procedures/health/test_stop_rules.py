@@ -9,9 +9,11 @@ from quorate.admin.client.cluster_values import Fact, Gap, Partition, TopicPatte
 from quorate.admin.client.node_state import NodeState
 from quorate.admin.client.quorum_health import QuorumView, Replica
 from quorate.admin.client.reader import ClusterReader
-from quorate.metadata.protocol import cluster
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol import acls, cluster
 from quorate.procedures.health.stop_rules import BrokerFacts, Stop, broker_obstacles, voter_obstacles
 from quorate.procedures.health.stop_survey import read_isrs
+from tests.admin.client.quorum_views import view_of
 
 UP, DOWN, HIDDEN = NodeState.RESPONDS, NodeState.DOWN, NodeState.UNREACHABLE
 
@@ -187,19 +189,43 @@ def test_a_node_in_combined_mode_stops_in_both_roles(named, expected):
     assert (stop.brokers, stop.controllers) == expected
 
 
-async def test_a_broker_with_frozen_metadata_hides_no_shrunken_isr():
-    async def call_at(broker, request, timeout_ms):
-        isr = {1: (1,), 2: (1, 2, 3), 3: (1, 2)}[broker]
-        partition = cluster.MetadataResponsePartition(
-            partition_index=0, leader_id=1, replica_nodes=(1, 2, 3), isr_nodes=isr
-        )
-        return SimpleNamespace(topics=[cluster.MetadataResponseTopic(name="t", partitions=(partition,))])
+def _reader(isrs, *, replica_id=-1, denying=()):
+    """Each broker has its own ISR. One that is `denying` hides all topics."""
 
-    async def call_any(request, timeout_ms):
-        return SimpleNamespace(replica_id=-1, cluster_authorized_operations=0)
+    async def call_at(broker, request, timeout_ms):
+        if isinstance(request, acls.DescribeAclsRequest):
+            return acls.DescribeAclsResponse()
+        if request.topics is not None:
+            code = (
+                ErrorCode.topic_authorization_failed
+                if broker in denying
+                else ErrorCode.invalid_topic_exception
+            )
+            return SimpleNamespace(topics=[cluster.MetadataResponseTopic(name="~", error_code=code)])
+        partition = cluster.MetadataResponsePartition(
+            partition_index=0, leader_id=1, replica_nodes=(1, 2, 3), isr_nodes=isrs[broker]
+        )
+        topic = cluster.MetadataResponseTopic(name="t", partitions=(partition,))
+        return SimpleNamespace(topics=[] if broker in denying else [topic])
+
+    async def call_any(request, timeout_ms=1):
+        return SimpleNamespace(replica_id=replica_id, cluster_authorized_operations=-1)
 
     client = SimpleNamespace(call_at=call_at, call_any=call_any)
-    session = SimpleNamespace(client=client, timeout_ms=1, read=lambda request: call_any(request, 1))
-    partitions = await read_isrs(ClusterReader(session), Stop(brokers={1}), {id: id for id in (1, 2, 3)})
+    return ClusterReader(SimpleNamespace(client=client, timeout_ms=1, read=call_any))
 
-    assert {partition.isr for partition in partitions} == {(1, 2, 3), (1, 2)}
+
+@pytest.mark.parametrize(("voters", "replica_id"), [("QQQ", -1), ("KQQ", 2)], ids=["broker", "follower"])
+async def test_a_node_with_frozen_metadata_hides_no_shrunken_isr(voters, replica_id):
+    reader = _reader({1: (1,), 2: (1, 2, 3), 3: (1, 2)}, replica_id=replica_id)
+
+    partitions = await read_isrs(reader, Stop(brokers={1}), view_of(voters), {id: id for id in (1, 2, 3)})
+
+    assert ({partition.isr for partition in partitions}, reader.gaps) == ({(1, 2, 3), (1, 2)}, [])
+
+
+async def test_hidden_topics_are_looked_for_at_the_broker_that_lists_the_topics():
+    reader = _reader({1: (1,), 2: (1,)}, denying={2})
+
+    assert await read_isrs(reader, Stop(brokers={1}), view_of("QQQ"), {1: 1, 2: 2}) == []
+    assert [gap.fact for gap in reader.gaps] == [Fact.PARTITIONS]

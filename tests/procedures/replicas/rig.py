@@ -152,7 +152,7 @@ class LaggingCluster:
         self.warnings += warnings
 
     async def call_at(self, address: Address, request: Any, _timeout_ms: int) -> Any:
-        if isinstance(request, cluster.MetadataRequest):
+        if isinstance(request, cluster.MetadataRequest | acls.DescribeAclsRequest):
             return await self.write(request)
         assert [resource.resource_name for resource in request.resources] == [str(address.port)]
         assert not self.state.broker(address.port).fenced
@@ -167,7 +167,8 @@ class LaggingCluster:
                 name="metadata.version", max_version_level=self.state.image.features.metadata_version
             )
             return SimpleNamespace(finalized_features=[level], replica_id=-1)
-        if isinstance(request, cluster.DescribeClusterRequest):
+        is_search = isinstance(request, cluster.MetadataRequest) and "~" in str(request.topics)
+        if is_search or isinstance(request, cluster.DescribeClusterRequest | acls.DescribeAclsRequest):
             return await self.read(request)
         self.requests += 1
         self.before_request(request)
