@@ -104,7 +104,7 @@ class Gap:
     text: str
     """The reason, as a clause."""
     hiding_acls: Sequence[TopicPattern] = ()
-    """The ACLs that cause the gap, if they are known."""
+    """The topics that may be hidden. The empty prefix stands for any."""
 
     @classmethod
     def of_acls(cls, patterns: Iterable[TopicPattern]) -> Gap:
@@ -115,9 +115,9 @@ class Gap:
 
     def without(self, waived: Set[str]) -> Gap | None:
         """Returns what remains if the topics of these ACLs do not matter. A prefix is named as `PREFIX*`."""
-        if not self.hiding_acls:
-            return self
         remaining = [pattern for pattern in self.hiding_acls if str(pattern) not in waived]
+        if len(remaining) == len(self.hiding_acls):
+            return self
         return Gap.of_acls(remaining) if remaining else None
 
 

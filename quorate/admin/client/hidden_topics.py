@@ -26,12 +26,14 @@ _UNUSED: Final = "~quorate-unused"
 _TOPIC_ACLS: Final = DescribeAclsRequest(
     resource_type_filter=Resource.TOPIC, pattern_type_filter=ANY, operation=ANY, permission_type=ANY
 )
+_ANY_TOPIC: Final = (TopicPattern("", is_prefix=True),)
 _DENIED_BY_DEFAULT: Final = Gap(
-    Fact.PARTITIONS, "this principal may not describe all topics, so the others are left out"
+    Fact.PARTITIONS, "this principal may not describe all topics, so the others are left out", _ANY_TOPIC
 )
 UNKNOWN_ACLS: Final = Gap(
     Fact.PARTITIONS,
     "this principal lacks DESCRIBE on the cluster, so it cannot tell whether ACLs hide topics",
+    _ANY_TOPIC,
 )
 
 
@@ -61,7 +63,7 @@ class HiddenTopicSearch:
         if response.error_code not in (ErrorCode.none, ErrorCode.security_disabled):
             text = f"the ACLs could not be listed ({response.error_code.name.upper()}), and may hide topics"
             is_denied = response.error_code is ErrorCode.cluster_authorization_failed
-            return cls(send, UNKNOWN_ACLS if is_denied else Gap(Fact.PARTITIONS, text))
+            return cls(send, UNKNOWN_ACLS if is_denied else Gap(Fact.PARTITIONS, text, _ANY_TOPIC))
         for resource in response.resources:
             name = resource.resource_name
             if resource.pattern_type == Pattern.PREFIXED and not ILLEGAL_CHARACTER.search(name):

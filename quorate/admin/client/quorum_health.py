@@ -125,6 +125,8 @@ class Replica:
     error: str | None = None
     not_asked: str | None = None
     """Why this client could not query the node, although it is probably running."""
+    rejects_client: bool = False
+    """Whether the node has accepted the connection, and then rejected this client's settings."""
     leaderless: bool = False
     """Whether the node's lag is unknown because there is no leader to report it."""
     no_vote: str | None = None
@@ -233,15 +235,18 @@ class QuorumView:
 
     @property
     def unreachable_voters(self) -> frozenset[int]:
-        """The running voters that this host could not query, although it could query another voter.
+        """The running voters that this host could not query, although it has reached another voter.
 
         They count as lagging. A voter that accepts no connections still fetches, so the leader reports it as in sync,
         but no peer can ask for its vote or follow it. A host that reaches no voter, such as one that may connect only
         to brokers, has no evidence of that fault. Voters that are down are left out, because their state is known.
         """
+        unasked = [voter for voter in self.voters if voter.not_asked]
         if not any(voter.has_responded for voter in self.voters):
-            return frozenset()
-        return frozenset(voter.id for voter in self.voters if voter.id is not None and voter.not_asked)
+            # A voter that rejects the client's settings shows that this host reaches the voters' network.
+            is_reached = any(voter.rejects_client for voter in unasked)
+            unasked = [voter for voter in unasked if is_reached and not voter.rejects_client]
+        return frozenset(voter.id for voter in unasked if voter.id is not None)
 
     @property
     def in_sync_voters(self) -> frozenset[int]:

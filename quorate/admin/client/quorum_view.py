@@ -24,6 +24,7 @@ from quorate.admin.client.quorum_health import LAGGING_MS, Implementation, Quoru
 from quorate.admin.client.session import Session, call_nodes
 from quorate.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.cluster.node_client import (
+    ACCEPTED_CONNECTION,
     API_VERSIONS,
     call_node,
     failure_text,
@@ -558,7 +559,11 @@ def flush_times_request(node_id: int) -> DescribeConfigsRequest:
 def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) -> Replica:
     """Returns the replica with its reported flush times. Nodes with few flushes, and Kafka nodes, report none."""
     if isinstance(response, Failure):
-        return replica if replica.error else attrs.evolve(replica, not_asked=response.text)
+        if replica.error:
+            return replica
+        return attrs.evolve(
+            replica, not_asked=response.text, rejects_client=response.kind in ACCEPTED_CONNECTION
+        )
     values = {config.name: config.value for result in response.results for config in result.configs}
     slow = values.get(SLOW_FLUSH)
     return attrs.evolve(

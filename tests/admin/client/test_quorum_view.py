@@ -47,6 +47,7 @@ from quorate.network.connection import Failure, FailureKind
 from quorate.raft.disk.disk_speed import SLOW_FLUSH
 from quorate.server.observations import FLUSH_MEDIAN_MS
 from quorate.server.reported_quorums import ReportedQuorum
+from tests.admin.client.quorum_views import view_of
 from tests.network.names import NAME, Stub, names
 
 __all__ = ["names"]
@@ -450,3 +451,20 @@ def test_a_silent_voter_whose_address_has_a_fetching_controller_of_kafka_is_repl
 def test_a_broker_that_knows_no_voters_leads_to_a_controller():
     broker = Replica(id=None, role="asked", address="h:1", leaderless=True)
     assert "with a controller's address" in _view([broker], leader=None).remedy
+
+
+@pytest.mark.parametrize(
+    ("kinds", "unreachable"),
+    [
+        ((FailureKind.AUTHENTICATION_FAILED, FailureKind.REFUSED, FailureKind.DISCONNECTED), {2}),
+        ((FailureKind.AUTHENTICATION_FAILED,) * 3, set()),
+        ((FailureKind.REFUSED, FailureKind.TIMED_OUT, FailureKind.TIMED_OUT), set()),
+    ],
+)
+def test_a_voter_that_refuses_connections_stands_out_among_voters_that_reject_the_client(kinds, unreachable):
+    view = view_of("QQQ")
+    failures = [Failure(kind=kind, written=False, text="why") for kind in kinds]
+    view = attrs.evolve(view, replicas=tuple(map(with_flushes, view.replicas, failures)))
+
+    assert view.unreachable_voters == unreachable
+    assert all(note.endswith("The cause: why.") for note in view.voter_notes())

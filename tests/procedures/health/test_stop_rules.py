@@ -6,6 +6,7 @@ import attrs
 import pytest
 
 from quorate.admin.client.cluster_values import Fact, Gap, Partition, TopicPattern
+from quorate.admin.client.hidden_topics import UNKNOWN_ACLS
 from quorate.admin.client.node_state import NodeState
 from quorate.admin.client.quorum_health import QuorumView, Replica
 from quorate.admin.client.reader import ClusterReader
@@ -131,7 +132,8 @@ _ACLS = Gap.of_acls([TopicPattern("payments"), TopicPattern("orders", is_prefix=
         (_ACLS, UP, ("payments", "orders"), [{"orders*"}]),
         (_ACLS, UP, ("payments", "orders*"), []),
         (_ACLS, DOWN, (), []),
-        (Gap(Fact.PARTITIONS, "all but some topics are hidden"), UP, ("payments", "*"), [set()]),
+        (UNKNOWN_ACLS, UP, ("payments",), [{"*"}]),
+        (UNKNOWN_ACLS, UP, ("*",), []),
         (Gap(Fact.MOVES, "the moves are unknown"), UP, (), []),
     ],
 )
