@@ -464,7 +464,7 @@ def test_a_broker_that_knows_no_voters_leads_to_a_controller():
 def test_a_voter_that_refuses_connections_stands_out_among_voters_that_reject_the_client(kinds, unreachable):
     view = view_of("QQQ")
     failures = [Failure(kind=kind, written=False, text="why") for kind in kinds]
-    view = attrs.evolve(view, replicas=tuple(map(with_flushes, view.replicas, failures)))
+    view = attrs.evolve(view, replicas=tuple(map(with_flushes, view.replicas, failures, strict=True)))
 
     assert view.unreachable_voters == unreachable
     assert all(note.endswith("The cause: why.") for note in view.voter_notes())
