@@ -46,7 +46,10 @@ def test_a_leader_that_only_brokers_can_reach_ends_in_a_timeout(monkeypatch):
     assert raised.value.what == (
         "Only the leader's controller listener serves the metadata log, and it does not respond to this client."
     )
-    assert "client settings (--command-config);\nor read a node's files (--directory)" in raised.value.remedy
+    assert (
+        "client settings with --controller-command-config;\nor read a node's files (--directory)"
+        in raised.value.remedy
+    )
 
 
 @pytest.mark.e2e

@@ -36,7 +36,7 @@ from quorate.raft.core.log_interface import SnapshotNotFound, StorageFailed
 from quorate.raft.log.directory import DirectoryInfo, describe_directory
 from quorate.raft.log.errors import StorageRefused, with_ensemble_remedies
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, read_meta, refuse_retired
-from quorate.raft.log.layout import BOOTSTRAP, segment_base, snapshot_id_of, snapshot_name
+from quorate.raft.log.layout import BOOTSTRAP, DISCARDED, segment_base, snapshot_id_of, snapshot_name
 
 _FILES: Final = RealFiles()
 _MAX_READS: Final = 10
@@ -427,7 +427,9 @@ class _LogWalk:
     def __init__(self, files: LogFiles, start: Offset, warn: Warn) -> None:
         self._files, self._warn = files, warn
         self._is_directory = is_dir(files.path)
-        retained = min(files.log_start, files.newest_state.offset) if self._is_directory else files.log_start
+        # A copy of discarded records begins where the log was truncated, and needs no snapshot.
+        is_whole_log = self._is_directory and files.path.resolve().parent.name != DISCARDED
+        retained = min(files.log_start, files.newest_state.offset) if is_whole_log else files.log_start
         self._start = max(start, retained)
         self._last: Piece | None = None
 

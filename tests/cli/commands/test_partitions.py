@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
+from quorate.admin.client.cluster_values import Partition
 from quorate.cli.commands.partitions.group import dropped_replica_warnings, offline_replica_warnings
 from quorate.local.cluster_files import ClusterSpec
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from tests.e2e.conftest import started
 from tests.rigs.waiting import wait_until
 
@@ -24,10 +24,7 @@ def test_a_lower_replication_factor_gets_a_warning_and_a_move_gets_none():
 
 def test_a_warning_for_each_dead_broker_names_its_partitions():
     found = {
-        ("t", number): MetadataResponsePartition(
-            partition_index=number, replica_nodes=(1, 2, 3), offline_replicas=(2, 3)
-        )
-        for number in range(30)
+        ("t", number): Partition("t", number, 1, (1, 2, 3), (1,), offline=(2, 3)) for number in range(30)
     }
     assert offline_replica_warnings({("t", 0): (1, 4)}, found) == []
     (one,) = offline_replica_warnings({("t", 0): (1, 2), ("t", 1): (4, 2)}, found)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.admin.client.session import Session
+from quorate.admin.client.reader import ClusterReader
 from quorate.console.actions import Actions
 from quorate.metadata.command_errors import Refused
 from quorate.network.addresses import Address
@@ -18,11 +18,11 @@ def first_session(run, monkeypatch, *words):
     """The session of `topics list`, which is stopped before its first request."""
     sessions = []
 
-    async def stop(session, _request):
-        sessions.append(session)
+    async def stop(reader):
+        sessions.append(reader.session)
         raise Refused("stopped")
 
-    monkeypatch.setattr(Session, "read", stop)
+    monkeypatch.setattr(ClusterReader, "source", stop)
     assert run("topics", "list", *words).err == "stopped\n"
     return sessions[0]
 

@@ -63,7 +63,7 @@ def refusals(path):
 
 
 def saved(keys, warn=list):
-    profiles.create("saved", RawSettings.of(keys), warn, replace=True)
+    profiles.create("saved", RawSettings.of(keys), {}, warn, replace=True)
     return profiles.read("saved")
 
 

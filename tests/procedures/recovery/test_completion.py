@@ -212,7 +212,10 @@ async def test_our_controller_at_an_old_address_is_judged_by_its_quorum(monkeypa
     image = SimpleNamespace(recovery_state=SimpleNamespace(former_addresses=["1@old:9093"]))
     view = attrs.evolve(view_of(), recovery_id=uuid.UUID(int=800))
 
-    assert bool((await completion_check.ask_old_voters(view, image, (), None)).problems) == is_old
+    assert (
+        bool((await completion_check.ask_old_voters(view, image, (), RequestOptions(timeout_ms=1))).problems)
+        == is_old
+    )
 
 
 def test_running_brokers_that_have_not_found_the_quorum_are_not_to_be_started(site):

@@ -84,7 +84,9 @@ def test_server_is_found_by_domain_realm_and_a_profile_records_that(realm, tmp_p
 
     assert key.new_context(selection.unambiguous_name(key, 60, "a.test")).step(b"")
     key.stop_renewing()
-    profile = profiles.create("a", RawSettings.of(keys | {"sasl.jaas.config": entry}), list, replace=False)
+    profile = profiles.create(
+        "a", RawSettings.of(keys | {"sasl.jaas.config": entry}), {}, list, replace=False
+    )
     assert profile.shown()[KERBEROS_SERVICE] == f"kafka/_HOST@{REALM}"
 
 
@@ -114,7 +116,7 @@ def test_profile_keeps_the_user_of_the_shell_that_created_it(realm, tmp_path, mo
     run("kinit", "-k", "-t", realm.keytab("ann"), "ann")
     keys = {"bootstrap.servers": "a:1", "security.protocol": "SASL_PLAINTEXT", KERBEROS_SERVICE: "kafka"}
     keys["sasl.jaas.config"] = f"{KERBEROS} required useTicketCache=true;"
-    profiles.create("a", RawSettings.of(keys), list, replace=False)
+    profiles.create("a", RawSettings.of(keys), {}, list, replace=False)
     key = selection.client_key(profiles.read("a").client_settings(list).security.sasl)
     realm.keytab("kafka/a")
 
