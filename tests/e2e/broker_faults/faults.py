@@ -118,7 +118,7 @@ class Injector:
         leader = await servers.leader()
         target = [voter for voter in servers.voters if voter is not leader][choice % 2]
         command = ("quorum", "move-leader", target.id, "--bootstrap", servers.bootstrap_controllers)
-        ran = await servers.try_quorate(*command)
+        ran = await servers.try_quorate(*command, *servers.client_options)
         assert ran.code in _MOVE_EXIT_CODES, ran.transcript
         self.moves.append(ran.code)
         if ran.code:
