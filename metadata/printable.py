@@ -9,6 +9,8 @@ import re
 from typing import Final, Self
 
 _INDENTATION: Final = re.compile(r"\n {2,}")
+_LAYOUT: Final = "\n\t\xa0\u1680\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
+"""The line feed, the tab, and Unicode's space separators."""
 
 
 class Lines(str):
@@ -28,14 +30,21 @@ class Lines(str):
         return cls("\n".join(map(printable, lines)))
 
 
+def concatenated(*texts: str) -> str:
+    """Joins texts without a separator. Unlike `+` or an f-string, it keeps the layout of those that are `Lines`."""
+    if not any(isinstance(text, Lines) for text in texts):
+        return "".join(texts)
+    return Lines("".join(text if isinstance(text, Lines) else printable(text) for text in texts))
+
+
 def printable(text: str) -> str:
     """Escapes control characters, line breaks and invisible characters as JSON does. The result is one line."""
     return text if text.isprintable() else _escaped(text, kept="")
 
 
 def printable_lines(text: str) -> Lines:
-    """Escapes like `printable`, but keeps line breaks and tabs."""
-    return Lines(text if text.replace("\n", "").isprintable() else _escaped(text, kept="\n\t"))
+    """Escapes like `printable`, but keeps line breaks, tabs and spaces of any kind."""
+    return Lines(text if text.replace("\n", "").isprintable() else _escaped(text, kept=_LAYOUT))
 
 
 def printable_message(text: str) -> str:

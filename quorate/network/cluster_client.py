@@ -20,6 +20,7 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ErrorKind, ExplainedError
+from quorate.metadata.printable import Lines
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 from quorate.network.addresses import Address
@@ -145,7 +146,9 @@ class NoResponse(ExplainedError):
             why="\n".join(dict.fromkeys(reasons.values())) or None,
             remedy=remedy,
             kind=kind,
-            brief="\n".join([summary, *(f"  {address}: {reason}" for address, reason in reasons.items())]),
+            brief=Lines(
+                "\n".join([summary, *(f"  {address}: {reason}" for address, reason in reasons.items())])
+            ),
         )
         self.summary = summary
         self.reasons = reasons

@@ -13,6 +13,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC, ZERO_UUID, NodeId, ReplicaKey, uuid_to_text
+from quorate.metadata.printable import Lines
 from quorate.metadata.protocol.raft import (
     DescribeQuorumRequest,
     DescribeQuorumRequestPartitionData,
@@ -124,4 +125,4 @@ def describe_conflict(groups: Mapping[ReportedQuorum, tuple[Address, ...]]) -> s
     if len(groups) < 2:
         return None
     lines = [f"{', '.join(map(str, addresses))}: {quorum}" for quorum, addresses in groups.items()]
-    return "\n".join([f"these servers belong to {len(groups)} separate quorums:", *lines])
+    return Lines.of(f"these servers belong to {len(groups)} separate quorums:", *lines)

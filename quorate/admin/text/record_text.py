@@ -21,6 +21,7 @@ from quorate.admin.text.wording import printable
 from quorate.ensemble.storage.operations import KINDS, operations
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.memo import ENTRY_BYTES, Memo, small_entry
+from quorate.metadata.printable import Lines
 from quorate.metadata.records import (
     ALL_RECORDS,
     UNCHANGED,
@@ -123,7 +124,7 @@ def record_line(offset: int, record: AnyRecord, *, reveal: bool = False, topic: 
         f"  {offset:>8}  {kind}  {_fields(fields)}",
         *(f"{'':14}{name}  {_fields(op)}" for name, op in ops),
     ]
-    return "\n".join(line.rstrip() for line in lines)
+    return Lines.of(*(line.rstrip() for line in lines))
 
 
 def _fields(fields: dict[str, Any]) -> str:

@@ -21,6 +21,7 @@ from quorate.disks.metadata_logs.backup_file import check_is_new, read_backup_fi
 from quorate.disks.metadata_logs.identity import check_cluster_id
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import WrongUsage
+from quorate.metadata.printable import concatenated
 from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 from quorate.procedures.backups.backup import Backup, replay_backup
 from quorate.procedures.backups.rotation import Rotation
@@ -163,7 +164,7 @@ def _read_with_fallback(
     except NoClusterGiven:
         pass  # a standalone server has no quorum port
     except NoResponse as error:
-        printer.warn([f"reads {directory}, because no leader responds: {error}"])
+        printer.warn([concatenated(f"reads {directory}, because no leader responds: ", str(error))])
     return read_directory(directory, None)
 
 

@@ -14,6 +14,7 @@ from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.output import Printer
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.printable import concatenated
 
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show what this would destroy; change nothing.")
@@ -33,7 +34,7 @@ async def show_impact(
     try:
         impact = await read()
     except ExplainedError as error:
-        session.printer.warn([f"could not read what this destroys: {error}"])
+        session.printer.warn([concatenated("could not read what this destroys: ", str(error))])
         return None
     session.printer.warn(impact.warnings)
     return impact

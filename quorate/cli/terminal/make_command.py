@@ -20,9 +20,9 @@ import typer
 
 from quorate.admin.text.table import Table
 from quorate.cli.terminal.options import OutputOption
-from quorate.cli.terminal.output import OutputFormat, Printer
+from quorate.cli.terminal.output import OutputFormat, Printer, printable_part
 from quorate.metadata.command_errors import Refused, WrongUsage
-from quorate.metadata.printable import printable, printable_message
+from quorate.metadata.printable import printable
 
 Common = tuple[str, Any, Any]
 """An option that many commands share, as its parameter name, annotation and default."""
@@ -130,7 +130,7 @@ def confirm(report: Sequence[str | Table], question: str) -> None:
     check_can_confirm()
     for part in report:
         sys.stderr.write(
-            "\n".join(part.lines() if isinstance(part, Table) else (printable_message(part),)) + "\n"
+            "\n".join(part.lines() if isinstance(part, Table) else (printable_part(part),)) + "\n"
         )
     if not typer.confirm(printable(question), err=True):
         raise Refused("Nothing was changed.", why="you did not confirm")

@@ -25,6 +25,7 @@ from quorate.cli.terminal.move_options import MoveOptions
 from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.path_checks import exists
+from quorate.metadata.printable import concatenated
 from quorate.procedures.replicas.checks import partition_names
 from quorate.procedures.replicas.goals import Goal
 from quorate.procedures.replicas.permissions import read_permission_warnings
@@ -133,7 +134,7 @@ class MoveCommand:
     ) -> None:
         self.session.printer.show(
             self._document(outcome, state, completed) | members,
-            f"Moved {plural(len(completed.moves), 'partition')}. {verdict}",
+            concatenated(f"Moved {plural(len(completed.moves), 'partition')}. ", verdict),
         )
 
     async def _check_permissions(self, state: MoveState, plan: Plan) -> None:

@@ -112,12 +112,12 @@ def _print_parts(parts: Sequence[str | Table]) -> None:
     for part in parts:
         match part:
             case str():
-                sys.stdout.write(_printable_part(part) + "\n")
+                sys.stdout.write(printable_part(part) + "\n")
             case Table():
                 _print_table(part, is_styled=is_styled)
 
 
-def _printable_part(part: str) -> str:
+def printable_part(part: str) -> str:
     """Escapes a part of a result. Unless it is `Lines`, it is one line, with optional blank lines above it."""
     if isinstance(part, Lines):
         return printable_lines(part)

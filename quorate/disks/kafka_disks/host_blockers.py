@@ -9,6 +9,7 @@ from quorate.admin.text.wording import plural
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import error_text
 from quorate.metadata.findings import Category, Finding, Severity
+from quorate.metadata.printable import Lines
 
 REPAIR: Final = (
     "stop all brokers, and delete no TOPIC-N.HEX-stray: it may be the last copy of the messages. Then run "
@@ -48,7 +49,7 @@ class Blocked(Refused):
         ]
         if len(self.blockers) > _SHOWN:
             blocks.append(f"\n  and {len(self.blockers) - _SHOWN:,} more; --output json lists all")
-        return self.what + "\n".join(blocks)
+        return Lines(self.what + "\n".join(blocks))
 
     def document(self) -> dict[str, object]:
         return super().document() | {

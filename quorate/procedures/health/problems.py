@@ -8,6 +8,7 @@ from quorate.admin.client.cluster_values import Fact
 from quorate.admin.client.quorum_health import UNREACHABLE_REMEDY
 from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.wording import first_names, node_names, plural
+from quorate.metadata.printable import Lines
 from quorate.procedures.health import lost_users
 from quorate.procedures.health.causes import Cause, Damage, Diagnosis
 from quorate.procedures.health.findings import Survey
@@ -78,7 +79,10 @@ def _quorum_problem(survey: Survey) -> Iterator[Problem]:
         )
     if survey.quorum is None:
         return
-    texts = [sentence(text) for text in survey.quorum.certain_problems()]
+    texts = [
+        Lines(sentence(text)) if isinstance(text, Lines) else sentence(text)
+        for text in survey.quorum.certain_problems()
+    ]
     if fenced_brokers(survey):
         texts = [text for text in texts if not text.startswith(_ALL_FENCED)]
     if texts:

@@ -15,6 +15,7 @@ from quorate.admin.client.zookeeper_trees import encoder_secrets
 from quorate.disks.kafka_disks import log_dirs
 from quorate.disks.kafka_disks.host_blockers import Blocked
 from quorate.metadata.command_errors import Refused, WrongUsage
+from quorate.metadata.printable import concatenated
 from quorate.metadata.reporting import Warn
 from quorate.server.config.settings import InvalidSettings
 from quorate.zookeeper.client.session import CannotConnect, connected
@@ -52,7 +53,7 @@ class BrokersZooKeeper:
         except Blocked:
             raise
         except (CannotConnect, ZooKeeperError, InvalidSettings, Refused, WrongUsage) as error:
-            self.warn([f"{otherwise}: {error}"])
+            self.warn([concatenated(f"{otherwise}: ", str(error))])
             return None
 
     async def _in_session[T](self, work: Callable[[ZooKeeper], Awaitable[T]]) -> T:

@@ -10,6 +10,7 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.disks.metadata_logs.diff import log_range_text
 from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
+from quorate.metadata.printable import Lines, concatenated
 from quorate.procedures.backups.tree_backup import TreeSummary
 from quorate.procedures.recovery.attempts import is_later
 from quorate.procedures.recovery.initial_metadata import InitialMetadata
@@ -70,7 +71,11 @@ def choice_lines(choice: Choice) -> list[str | Table]:
     ]
     for source in choice.sources:
         if source.problem is not None:
-            lines.append(f"UNREADABLE: {source.directory}: {source.problem.what}. {source.problem.why}")
+            lines.append(
+                concatenated(
+                    f"UNREADABLE: {source.directory}: {source.problem.what}. ", Lines(source.problem.why)
+                )
+            )
         lines += [f"Note on {source.directory}: {text}" for text in source.findings()]
         if source.is_set_aside:
             lines.append(
@@ -132,7 +137,9 @@ def _comparison_lines(compared: Comparison) -> list[str]:
             lines.append(f"  lost, acknowledged if a majority had them: {lost}")
         lines.append(f"  kept, only in the chosen log: {divergence.left.text()}")
     if compared.problem is not None:
-        lines.append(f"  its topics are unknown: {compared.problem.what}: {compared.problem.why}")
+        lines.append(
+            concatenated(f"  its topics are unknown: {compared.problem.what}: ", Lines(compared.problem.why))
+        )
     if compared.topics.lost:
         lines.append(f"  lost topics: {_topic_list(compared.topics.lost.values())}")
     if compared.topics.back:

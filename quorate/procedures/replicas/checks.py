@@ -10,6 +10,7 @@ from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.admin.text.wording import plural
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.image.guardrails import GuardrailKind
+from quorate.metadata.printable import Lines
 from quorate.procedures.replicas.view import Move, View
 
 _MAX_NAMES: Final = 10
@@ -161,4 +162,4 @@ def grouped_reasons(reasons: Mapping[TopicPartition, str]) -> str:
     lines = [f"{partition_names(partitions)}: {reason}" for reason, partitions in groups.items()]
     if len(lines) > _MAX_NAMES:
         lines[_MAX_NAMES:] = [f"and {plural(len(lines) - _MAX_NAMES, 'other reason')}"]
-    return "\n".join(lines)
+    return Lines.of(*lines)

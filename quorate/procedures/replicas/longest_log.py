@@ -12,6 +12,7 @@ from quorate.admin.client import elections
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.printable import concatenated
 from quorate.metadata.records import NO_LEADER
 from quorate.procedures.replicas.checks import grouped_reasons, partition_names
 from quorate.procedures.replicas.log_comparison import LogComparison
@@ -102,7 +103,9 @@ class LongestLogElection:
         }
         failures |= await reorder(self.session, originals)
         if failures:
-            self.session.reporter.warn([f"the replica order was not restored in {grouped_reasons(failures)}"])
+            self.session.reporter.warn(
+                [concatenated("the replica order was not restored in ", grouped_reasons(failures))]
+            )
 
     def _order(self, topic_partition: TopicPartition) -> tuple[int, ...]:
         ranked = [log.broker for log in self.comparisons[topic_partition].ranking]

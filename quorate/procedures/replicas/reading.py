@@ -20,6 +20,7 @@ from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.printable import concatenated
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import Failure
@@ -79,7 +80,9 @@ async def read_replicas(
     except Refused as refusal:
         if not may_miss_moves:
             raise
-        session.reporter.warn([f"a partition that is moving will seem to have too many replicas. {refusal}"])
+        session.reporter.warn(
+            [concatenated("a partition that is moving will seem to have too many replicas. ", str(refusal))]
+        )
         ongoing = {}
     reader = ClusterReader(session)
     return Replicas(partitions=await reader.partitions(topics), ongoing=ongoing, gaps=reader.gaps)

@@ -24,6 +24,7 @@ from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.configs.spelling import closest
 from quorate.metadata.configs.validators import ConfigValue, InRange, Validator
 from quorate.metadata.explained import ErrorKind, ExplainedError
+from quorate.metadata.printable import Lines
 from quorate.metadata.values import FROZEN_VALUES
 from quorate.network.security.jaas import LoginEntry
 
@@ -75,7 +76,7 @@ class InvalidSettings(ExplainedError):
 
     def text(self) -> str:
         """Formats the error. Each problem starts with its file and line number, where editors look for them."""
-        return f"{self.what.removesuffix('.')}:\n{self.why}"
+        return Lines(f"{self.what.removesuffix('.')}:\n{self.why}")
 
 
 # --- raw values

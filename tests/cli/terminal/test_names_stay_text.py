@@ -7,11 +7,13 @@ import pytest
 
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.text.table import Table
+from quorate.cli.commands import image
 from quorate.cli.terminal import make_command
 from quorate.cli.terminal.output import OutputFormat, Printer, announce, say, warn
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.printable import Lines, printable
+from quorate.metadata.printable import Lines, concatenated, printable
+from quorate.server.config.settings import InvalidSettings, SettingProblem
 from tests.rigs.commands import call_main
 
 ORDINARY = ["2001:db8:a:b:100:cd:0:1", "User:system:bank:payments", "dom\\[/x]", "[bold]x[/bold]", "größe\\"]
@@ -124,3 +126,37 @@ def test_a_failed_command_and_its_traceback_have_no_control_characters(tmp_path)
     assert "Traceback" in ran.err
     assert "a\\u001b[2Jb" in ran.err
     assert ran.err.replace("\n", "").isprintable()
+
+
+@each_name
+def test_a_name_before_several_lines_stays_text_and_they_keep_their_layout(name, shown, capsys):
+    PRINTER.show({}, concatenated(f"{name}: ", Lines.of("first", "second")), concatenated(name, "."))
+
+    assert capsys.readouterr().out == f"{shown}: first\nsecond\n{shown}.\n"
+
+
+def test_a_warning_keeps_the_lines_of_invalid_settings(capsys):
+    error = InvalidSettings([SettingProblem(origin="a.toml:1", key="node.id", why="It is missing.")])
+
+    warn([concatenated("not read: ", str(error))])
+
+    assert capsys.readouterr().err == (
+        "warning: not read: This configuration cannot be used (1 problem):\na.toml:1: node.id\n    It is missing.\n"
+    )
+
+
+def test_a_prompt_lays_out_a_report_as_a_result_does(capsys, monkeypatch):
+    monkeypatch.setattr(sys, "stdin", answer := io.StringIO("y\n"))
+    monkeypatch.setattr(answer, "isatty", lambda: True)
+
+    make_command.confirm(["\nRisks:", Lines.of("first", "  second")], "Go on?")
+
+    assert capsys.readouterr().err.startswith("\nRisks:\nfirst\n  second\nGo on?")
+
+
+def test_image_cat_prints_a_value_with_its_lines_tabs_and_spaces(capsys):
+    value = "größe\n\t10\xa0kB\u3000東京"
+
+    PRINTER.show({}, image._value_text(value), image._value_text("a\x1b[2Jb"))
+
+    assert capsys.readouterr().out == f"{value}\na\\u001b[2Jb\n"

@@ -14,6 +14,7 @@ from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
 from quorate.metadata.explained import ErrorKind, ExplainedError
+from quorate.metadata.printable import concatenated
 from quorate.procedures.health.stop_rules import Obstacle, Stop
 from quorate.procedures.health.stop_survey import survey_stop
 
@@ -68,9 +69,9 @@ async def ok_to_stop(
         is_final = not obstacles or any(obstacle.is_lasting for obstacle in obstacles)
         if is_final or not wait or trio.current_time() >= deadline:
             return _answer(session, stop, obstacles)
-        report = "; ".join(obstacle.text for obstacle in obstacles)
+        report = concatenated(*[part for obstacle in obstacles for part in ("; ", obstacle.text)][1:])
         if report != last_report:
-            announce(f"Waiting: {report}.")
+            announce(concatenated("Waiting: ", report, "."))
             last_report = report
         topics = _blocking_topics(obstacles)
         if not topics <= named_topics:  # the list can be long, so it is not repeated while it shrinks

@@ -8,6 +8,7 @@ from quorate.admin.client.node_state import NodeState
 from quorate.admin.text.wording import plural, printable
 from quorate.cli.terminal.command_line import related, with_target
 from quorate.metadata.explained import error_text
+from quorate.metadata.printable import printable_message
 from quorate.procedures.health.causes import Cause, Damage, Diagnosis
 from quorate.procedures.health.findings import Survey
 from quorate.procedures.health.problems import Problem, fenced_brokers, sentence, unreachable_nodes
@@ -70,7 +71,7 @@ def _problem_lines(problem: Problem) -> list[str]:
     details = [*problem.details[:_MAX_DETAILS]]
     if omitted := len(problem.details) - len(details):
         details.append(f"and {omitted:,} more")
-    what = "\n  - ".join(map(printable, (problem.text, *details)))
+    what = "\n  - ".join(map(printable_message, (problem.text, *details)))
     return [
         *error_text(what, remedy=printable(with_target(problem.remedy))).splitlines(),
         f"  read more: {related(*problem.command)}",

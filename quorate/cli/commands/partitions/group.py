@@ -48,6 +48,7 @@ from quorate.cli.terminal.options import YesOption, command_group
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.printable import concatenated
 from quorate.network.cluster_client import NoResponse
 from quorate.procedures.replicas import requests
 from quorate.procedures.replicas.cancellation import cancellation_impact
@@ -313,7 +314,7 @@ async def _move_warnings(session: CommandSession, reading: Reading, moving: Assi
     try:
         view = await with_min_isr(session, reading, shrinking_topics(moves))
     except (Refused, NoResponse) as error:
-        warnings.append(f"min.insync.replicas was not checked: {error}")
+        warnings.append(concatenated("min.insync.replicas was not checked: ", str(error)))
         return warnings
     below_min_isr = [
         move.topic_partition for move in moves if len(move.after) < view.min_isr.get(move.topic, 1)
@@ -389,7 +390,7 @@ async def _throttles(session: CommandSession, topics: Collection[str]) -> list[L
     try:
         return await read_leftover_throttles(session, topics)
     except (Refused, RequestRejected, NoResponse) as error:
-        session.printer.warn([f"could not read the throttles: {error}"])
+        session.printer.warn([concatenated("could not read the throttles: ", str(error))])
         return []
 
 

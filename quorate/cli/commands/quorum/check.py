@@ -25,6 +25,7 @@ from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.metadata.command_errors import Unhealthy, WrongUsage, option_value
 from quorate.metadata.explained import ExplainedError, error_text
 from quorate.metadata.ownership import Owner, give
+from quorate.metadata.printable import printable_message
 from quorate.network.addresses import SecurityProtocol, parse_server
 from quorate.procedures.mixed_quorum.file_check import ControllerFile, Verdict, check_file, load_file
 from quorate.procedures.mixed_quorum.kafka_files import (
@@ -179,9 +180,7 @@ def _write(
         )
     printer.warn(_assumption_warnings(kafka, written, location))
     if write_only:  # otherwise the check reports them
-        printer.warn(
-            printable(f"the controller would not start here: {problem}") for problem in written.problems
-        )
+        printer.warn(f"the controller would not start here: {problem}" for problem in written.problems)
     return written
 
 
@@ -330,7 +329,9 @@ def _written_lines(config: pathlib.Path, written: WrittenFile, owner: Owner | No
 def _finding_lines(verdict: Verdict) -> Iterator[str]:
     for finding in verdict.findings:
         what = printable(f"{_LABELS[finding.severity]}: {finding.what}")
-        yield error_text(what, why=printable(finding.why), remedy=with_target(printable(finding.remedy)))
+        yield error_text(
+            what, why=printable_message(finding.why), remedy=with_target(printable(finding.remedy))
+        )
         yield ""
 
 

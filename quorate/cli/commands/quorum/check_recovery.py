@@ -22,6 +22,7 @@ from quorate.cli.terminal.output import announce
 from quorate.cluster.node_client import PROBE_MS
 from quorate.metadata.command_errors import TimedOut, Unhealthy
 from quorate.metadata.explained import ErrorKind, ExplainedError
+from quorate.metadata.printable import concatenated
 from quorate.procedures.recovery.completion_check import Verdict, evaluate_recovery
 from quorate.procedures.recovery.disks import Disks
 from quorate.procedures.recovery.inventories import read_inventories
@@ -142,7 +143,7 @@ async def last_result(
                     break
             for problem in problems:
                 if problem not in announced:
-                    announce(f"Waiting: {problem}")
+                    announce(concatenated("Waiting: ", problem))
             announced = problems
             await trio.sleep(_PAUSE_S)
     if isinstance(outcome, ExplainedError):

@@ -18,6 +18,7 @@ from quorate.metadata.command_errors import Unhealthy, WrongUsage
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.path_checks import is_dir
+from quorate.metadata.printable import concatenated
 from quorate.raft.log.directory import DirectoryInfo
 from quorate.raft.log.layout import META_PROPERTIES, occupants
 from quorate.server.config.files import read
@@ -84,12 +85,13 @@ def _show_node(
         raise (start_refusal(path, raw, None) or error) from None
     refusal = start_refusal(path, raw, info, is_empty=is_empty)
     start = {"start": {"refused": refusal is not None, "error": refusal and refusal.document()}}
-    verdict = "passes its checks" if refusal is None else f"WOULD BE REFUSED. {refusal.text()}"
+    outcome = ["passes its checks"] if refusal is None else ["WOULD BE REFUSED. ", refusal.text()]
+    verdict = concatenated("Start          ", *outcome)
     if directory is not None and info is not None:
         lines = _info_lines(directory, info)
-        printer.show(_info_document(directory, info) | start, *lines, f"Start          {verdict}")
+        printer.show(_info_document(directory, info) | start, *lines, verdict)
     elif refusal is None or check:  # the node has no directory yet, or needs none
-        printer.show(start, f"Start          {verdict}")
+        printer.show(start, verdict)
     else:
         raise refusal
     if check and refusal is not None:
