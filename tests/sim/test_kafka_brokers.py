@@ -9,12 +9,12 @@ import pytest
 from quorate.metadata.ids import NodeId, Offset
 from quorate.raft.core import replication
 from quorate.raft.core.core import RaftCore
-from quorate.raft.core.messages import LeaderAndEpoch
+from quorate.raft.core.messages import FetchRequest, FetchResponse
 from quorate.raft.core.roles import Leader
 from quorate.sim.options import generate_options
 from quorate.sim.world import World
 from tests.rigs.sizes import FULL
-from tests.sim.strict_broker import watch
+from tests.sim.strict_broker import Encoder, watch
 
 SEEDS = range(40)
 ENOUGH = Counter({"new epoch": 101, "batch": 1_001, "snapshot": 1})
@@ -76,12 +76,14 @@ def test_the_strict_broker_detects_a_leader_without_an_address(monkeypatch: pyte
 @pytest.mark.slow
 def test_the_strict_broker_detects_two_leaders_in_one_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every second answer names another one."""
-    answers = itertools.count()
+    answers, respond = itertools.count(), Encoder.response
 
-    def wrong(leader: LeaderAndEpoch, asking: NodeId) -> LeaderAndEpoch:
-        if leader.leader_id is None or leader.endpoint is None or next(answers) % 2:
-            return leader
-        return attrs.evolve(leader, leader_id=NodeId(leader.leader_id % 3 + 1 + leader.epoch % 2))
+    def wrong(encoder: Encoder, told: FetchResponse, asked: FetchRequest, version: int) -> object:
+        leader = told.leader
+        if leader.leader_id is not None and leader.endpoint is not None and not next(answers) % 2:
+            other = NodeId(leader.leader_id % 3 + 1 + leader.epoch % 2)
+            told = attrs.evolve(told, leader=attrs.evolve(leader, leader_id=other))
+        return respond(encoder, told, asked, version)
 
-    monkeypatch.setattr(LeaderAndEpoch, "for_kafka", wrong)
+    monkeypatch.setattr(Encoder, "response", wrong)
     assert is_noticed("is told of leader")

@@ -38,8 +38,7 @@ def test_a_removed_kafka_voter_without_pre_vote_starts_no_election(monkeypatch: 
         request(network, source, message)
 
     monkeypatch.setattr(MixedNetwork, "request", record)
-    seed = 600290027
-    outcome = World(seed, KINDS["mixed"](seed)).run()
+    outcome = World(11, KINDS["mixed"](600290027)).run()
 
     assert outcome.violation is None
     assert are_pre_votes, "no removed voter times out any more: look for another seed"
