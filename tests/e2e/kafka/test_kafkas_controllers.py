@@ -50,7 +50,7 @@ LIVE: Final = (
     Row("topics describe --topic {name}", "0 +101 +101 +101", needs_broker=True),
     Row("configs alter --topic {name} --add-config retention.ms=1234567", "Altered"),
     Row("configs describe --topic {name}", "retention.ms +1234567"),
-    Row("configs describe --entity-type topics", "retention.ms +1234567", needs_broker=True),
+    Row("configs describe --entity-type topics", "retention.ms +1234567"),
     Row(
         "configs alter --broker 101 --broker 102 --add-config log.retention.ms=7654321", "Altered.*\nAltered"
     ),
