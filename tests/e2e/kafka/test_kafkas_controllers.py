@@ -39,6 +39,8 @@ class Row:
     shows: str
     code: int = 0
     needs_broker: bool = False
+    at_controller: tuple[str, int] | None = None
+    """The pattern and the exit code there, if an earlier row has needed a broker."""
 
 
 _PLAN: Final = "--reassignment-json-file {dir}/plan.json"
@@ -75,7 +77,7 @@ LIVE: Final = (
         needs_broker=True,
     ),
     Row(f"partitions reassign execute {_PLAN}", "Started reassignment of 1", needs_broker=True),
-    Row(f"partitions reassign verify {_PLAN}", "complete"),
+    Row(f"partitions reassign verify {_PLAN}", "complete", at_controller=("different", 10)),
     Row("partitions reassign list", "No reassignments"),
     Row(f"partitions reassign cancel {_PLAN}", "(?i)cancel"),
     Row("partitions elect-leaders --election-type preferred --topic {name} --partition 1", "1 needed no"),
@@ -155,7 +157,10 @@ class Walk:
     def check(self, *rows: Row) -> None:
         for row in rows:
             refused = row.needs_broker and self.name == "controller"
-            self._check(Row(row.line, NEEDS_BROKER, 1) if refused else row)
+            instead = (
+                (NEEDS_BROKER, 1) if refused else row.at_controller if self.name == "controller" else None
+            )
+            self._check(Row(row.line, *instead) if instead else row)
             outcome = "needs a broker" if refused else f"exit {row.code}" if row.code else "works"
             sys.stdout.write(f"{self.kraft.layout.version}  {self.name:10}  {outcome:14}  {row.line[:80]}\n")
 
