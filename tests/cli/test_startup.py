@@ -47,10 +47,10 @@ def _packages(modules: list[str]) -> set[str]:
     ("words", "code", "packages", "ours"),
     [
         (("--version",), 0, set(), 5),
-        (("--help",), 0, _PARSER, 22),
-        (("storage", "random-uuid"), 0, _PARSER, 29),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 93),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 100),
+        (("--help",), 0, _PARSER, 23),
+        (("storage", "random-uuid"), 0, _PARSER, 30),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 104),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 104),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

@@ -5,10 +5,10 @@ which may be all operations or all topics.
 """
 
 import copy
+import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
-from quorate.admin.text.parsing import is_digits
 from quorate.cli.terminal.help_text import argument_name
 from quorate.cli.terminal.tokens import Token, Unparsable, UsageError, tokenize
 from quorate.metadata.explained import ExplainedError
@@ -94,7 +94,7 @@ def reject_empty(name: str, value: str, error: type[ExplainedError]) -> None:
 
 def _check_whole_number(name: str, value: str) -> None:
     """Rejects what only the parser would take for a whole number: it reads `1.000` as 1."""
-    if not is_digits(value.removeprefix("-")):
+    if not re.fullmatch(r"-?[0-9]+", value):
         raise Unparsable(
             f"Invalid value for '{name}'.",
             why=f"{value!a} is not a whole number",

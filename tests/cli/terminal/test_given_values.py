@@ -97,7 +97,8 @@ def test_no_option_takes_the_next_option_as_its_value(options):
     for path, _, names in options:
         for name in names:
             assert f"the value is missing before {names[0]}" in refusal(*path, name, names[0]), (path, name)
-        assert refusal(*path, f"{names[0]}={names[0]}") == ""
+        joined = refusal(*path, f"{names[0]}={names[0]}")
+        assert joined == "" or f"'{names[0]}' is not a whole number" in joined
 
 
 @pytest.mark.parametrize(

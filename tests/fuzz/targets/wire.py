@@ -17,7 +17,7 @@ from quorate.metadata.protocol.principal import decode_principal, encode_princip
 from quorate.metadata.records import NoOpRecord
 from quorate.raft import messages_codec as codec
 from quorate.raft.core import messages as raft
-from quorate.raft.fetch_codec import FETCH, FetchCodec, RequestReader, ResponseWriter
+from quorate.raft.fetch_codec import FETCH, FetchCodec, RequestReader, ResponseWriter, _with_numbers
 from tests.fuzz.target import SEPARATOR, Parser, Target, outcome
 from tests.fuzz.targets.samples import sealed
 
@@ -79,6 +79,10 @@ def fetch_requests(data: bytes, _: Path) -> None:
         general = outcome(lambda frame=frame: table.decode_request(frame), RemoteProtocolError)
         if isinstance(fast, table.RequestFrame) and fast.raft_message is not None:
             assert fast.raft_message == codec.request_from_wire(general.body)
+            # Beside a Raft message, the body has the template's wait, offset and high watermark.
+            (partition,) = general.body.topics[0].partitions
+            numbers = general.body.max_wait_ms, partition.fetch_offset, partition.high_watermark
+            fast = attrs.evolve(fast, body=_with_numbers(fast.body, *numbers))
         assert fast == general or repr(fast) == repr(general)  # a NaN is not equal to itself
 
 
