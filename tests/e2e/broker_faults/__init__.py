@@ -13,4 +13,7 @@ broker that kept running was fenced early.
 So some schedules lose messages under any controller, and the suite repeats a failing seed three times on each side. A
 failure is a bug, unless Kafka shows it in the same partitions, or docs/differences.md lists its cause. Only the last is
 left to you: compare the kept `clients.journal` with `quorate log dump quorate-101/data --changes`.
+
+Under any controller, a Kafka 3.9 coordinator can repeat a commit marker, and so commit the producer's next transaction
+(KIP-890). An aborted message is then visible, between two commit markers in `kafka-dump-log`.
 """
