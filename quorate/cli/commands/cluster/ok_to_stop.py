@@ -1,7 +1,7 @@
 """`quorate cluster ok-to-stop`: tells whether some nodes may stop now, or waits until they may."""
 
-from collections.abc import Sequence
-from typing import Annotated
+from collections.abc import Collection, Sequence
+from typing import Annotated, Final
 
 import trio
 import typer
@@ -17,6 +17,8 @@ from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.metadata.printable import concatenated
 from quorate.procedures.health.stop_rules import Obstacle, Stop
 from quorate.procedures.health.stop_survey import survey_stop
+
+_MAX_TOPICS: Final = 100
 
 
 @cluster_command
@@ -84,6 +86,13 @@ def _blocking_topics(obstacles: Sequence[Obstacle]) -> set[str]:
     return {topic for obstacle in obstacles for topic in obstacle.topics}
 
 
+def blocking_text(topics: Collection[str]) -> str:
+    """Names the topics in the form that --accept-outage takes."""
+    omitted = len(topics) - _MAX_TOPICS
+    more = f" and {omitted:,} more, which --json lists" if omitted > 0 else ""
+    return f"blocking topics: {','.join(sorted(topics)[:_MAX_TOPICS])}{more}"
+
+
 async def _look(reader: ClusterReader, stop: Stop) -> tuple[Stop, list[Obstacle]]:
     reader.refresh()
     try:
@@ -114,7 +123,7 @@ def _answer(session: CommandSession, stop: Stop, obstacles: Sequence[Obstacle]) 
     session.printer.show(document)
     reasons = [obstacle.text for obstacle in obstacles]
     if topics := _blocking_topics(obstacles):
-        reasons.append(f"blocking topics: {','.join(sorted(topics))}")
+        reasons.append(blocking_text(topics))
     why = "\n".join(reasons)
     remedy = "\n".join(dict.fromkeys(obstacle.remedy for obstacle in obstacles))
     if is_refused:
