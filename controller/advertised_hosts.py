@@ -1,7 +1,7 @@
 """Chooses the host that a controller advertises for a wildcard listener that `advertised.listeners` omits (shell).
 
 The configuration's default is the machine's host name, which other nodes often cannot resolve. So the controller
-prefers its host in the voter set, and then the one in quorate.bootstrap.voters. The host name replaces these only if
+prefers its host in the voter set, and then the one in its list of voters. The host name replaces these only if
 it resolves, and they are loopback addresses or belong to a machine from which the controller has moved.
 """
 
@@ -17,7 +17,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import Endpoint
 from quorate.network.addresses import is_loopback
 from quorate.network.lookups import is_ip_address
-from quorate.raft.bootstrap.reports import VOTERS_KEY
+from quorate.raft.bootstrap.reports import STATIC_VOTERS_KEY, VOTERS_KEY
 
 _log = structlog.get_logger("controller")
 
@@ -45,6 +45,21 @@ def advertised_endpoints(config: ControllerConfig, stored: Sequence[Endpoint] = 
     return tuple(endpoints.values())
 
 
+def with_listed_address(config: ControllerConfig) -> ControllerConfig:
+    """Replaces an advertised loopback address by the controller's entry in controller.quorum.voters.
+
+    Kafka's static voters use only that list, so such a configuration works there. A dynamic quorum would publish the
+    loopback address, and a voter with a new disk would not recognize its former entry.
+    """
+    first = _first(config, config.advertised_listeners)
+    own = next((voter.address for voter in config.static_voters if voter.id == config.node_id), None)
+    if own is None or is_loopback(own.host) or not is_loopback(first.host):
+        return config
+    listed = Endpoint(first.name, own.host, own.port)
+    endpoints = tuple(listed if endpoint == first else endpoint for endpoint in config.advertised_listeners)
+    return attrs.evolve(config, advertised_listeners=endpoints)
+
+
 def warn_of_loopback_voter(config: ControllerConfig) -> None:
     """Warns if other machines can reach the first listener, but the voter is advertised or listed on loopback."""
     listener, advertised = _first(config, config.listeners), _first(config, config.advertised_listeners)
@@ -57,8 +72,9 @@ def warn_of_loopback_voter(config: ControllerConfig) -> None:
             "containers will connect to themselves, whatever their own list of voters says"
         )
     elif listener.name in config.unadvertised_wildcards and listed_host and is_loopback(listed_host):
+        key = VOTERS_KEY if config.bootstrap_voters else STATIC_VOTERS_KEY
         problem = (
-            f"has the loopback address {listed_host} in {VOTERS_KEY}, so it advertises {advertised.host}, "
+            f"has the loopback address {listed_host} in {key}, so it advertises {advertised.host}, "
             "which all other nodes must be able to reach"
         )
     else:
@@ -107,7 +123,7 @@ def _is_current(config: ControllerConfig, host: str) -> bool:
 
 def _listed_host(config: ControllerConfig) -> str | None:
     port = _first(config, config.listeners).port
-    own = [voter.address for voter in config.bootstrap_voters if voter.id == config.node_id]
+    own = [voter.address for voter in config.listed_voters if voter.id == config.node_id]
     return own[0].host if own and own[0].port == port else None
 
 

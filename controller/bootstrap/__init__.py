@@ -1,4 +1,4 @@
-"""Automatic quorum bootstrap: a controller with quorate.bootstrap.voters and no log queries its peers, and then creates
+"""Automatic quorum bootstrap: a controller with a list of voters and no log queries its peers, and then creates
 a quorum or joins one (shell). `raft.bootstrap` makes the decision.
 
 startup    the rounds of queries, until the directory is formatted

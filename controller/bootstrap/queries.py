@@ -89,9 +89,7 @@ class PeerQueries:
             candidates.append(_veto_report(failure))
         if not candidates:
             return failure
-        listed_id = next(
-            (voter.id for voter in self._config.bootstrap_voters if voter.address == address), None
-        )
+        listed_id = next((voter.id for voter in self._config.listed_voters if voter.address == address), None)
         return min(
             candidates, key=lambda report: (_PRECEDENCE.index(report.state), report.node_id != listed_id)
         )

@@ -1,4 +1,4 @@
-"""Waits until an empty controller can create a quorum or join one, and then formats its directory (shell)."""
+"""Waits until an empty controller can create a quorum or join one, and then prepares its directory (shell)."""
 
 import contextlib
 import random
@@ -10,7 +10,7 @@ import attrs
 import structlog
 import trio
 
-from quorate.controller.advertised_hosts import with_advertised_hosts
+from quorate.controller.advertised_hosts import with_advertised_hosts, with_listed_address
 from quorate.controller.audit.file import check_audit_path
 from quorate.controller.bootstrap.queries import PeerQueries
 from quorate.controller.bootstrap.service import NOT_BOOTSTRAPPED, WaitingService
@@ -53,31 +53,28 @@ async def bootstrap_directory(
     Raises:
         StorageRefused, StorageFailed, InvalidSettings: the controller cannot start.
     """
-    if not config.bootstrap_voters:
+    if not config.listed_voters:
         return config
-    rng = random.SystemRandom()
-    directory = BootstrapDirectory(
-        files=RealFiles(),
-        path=config.metadata_log_dir,
-        node_id=config.node_id,
-        listener=config.controller_listener_names[0],
-        voters=config.bootstrap_voters,
-        new_cluster_id=config.bootstrap_cluster_id,
-        existing_cluster_id=config.cluster_id,
-    )
+    rng, directory = random.SystemRandom(), _directory(config)
+    if directory.has_static_list:
+        config = attrs.evolve(config, bootstrap_voters=())
     own_report, meta = directory.prepare(rng), directory.read_meta()
-    if own_report is None:
-        if meta is not None and directory.is_unused(meta):
+    if own_report is None or (directory.has_static_list and _has_nobody_to_join(config, own_report)):
+        if config.bootstrap_voters and meta is not None and directory.is_unused(meta):
             _explain_unused_directory(meta)
-        return as_static_voter(config) if meta is not None and meta.static_voters else config
+        return _running_config(config, meta)
     level = config.first_metadata_version
     own_report = attrs.evolve(own_report, metadata_version=level)
     check_writable(directory.path)
     check_audit_path(config.audit_log_file)
-    certificates.set_advertised((await with_advertised_hosts(config)).advertised_listeners)
+    certificates.set_advertised(
+        (await with_advertised_hosts(with_listed_address(config))).advertised_listeners
+    )
     if veto := _configuration_veto(config, own_report, bound):
         own_report = attrs.evolve(own_report, state=State.VETO, reason=veto)
-    bootstrap = Bootstrap(own_report, rng, config.bootstrap_servers)
+    bootstrap = Bootstrap(
+        own_report, rng, config.bootstrap_servers, has_static_list=directory.has_static_list
+    )
     service = WaitingService(config, bootstrap)
     peers = PeerQueries(config, certificates.client_security())
     with DirectoryLock.held(directory.files, directory.path):
@@ -88,15 +85,47 @@ async def bootstrap_directory(
         return None
     directory.format(own_report, decision, format_records(level, default_features(level)), rng)
     _log_decision(config, own_report, decision)
-    return as_static_voter(config) if decision.static_voters else config
+    return _running_config(config, directory.read_meta())
+
+
+def _directory(config: ControllerConfig) -> BootstrapDirectory:
+    """Returns the directory with the list that applies to it. With both lists, its format has chosen one."""
+    directory = BootstrapDirectory(
+        files=RealFiles(),
+        path=config.metadata_log_dir,
+        node_id=config.node_id,
+        listener=config.controller_listener_names[0],
+        voters=config.bootstrap_voters,
+        new_cluster_id=config.bootstrap_cluster_id,
+        existing_cluster_id=config.cluster_id,
+    )
+    if not config.static_voters:
+        return directory
+    if config.bootstrap_voters and ((meta := directory.read_meta()) is None or not meta.static_voters):
+        return directory
+    return attrs.evolve(directory, voters=config.static_voters, new_cluster_id=None, has_static_list=True)
+
+
+def _has_nobody_to_join(config: ControllerConfig, own: Report) -> bool:
+    """Tells whether a controller that may only join knows no other address. Its start then explains that."""
+    addresses = {*config.bootstrap_servers, *(voter.address for voter in own.listed_voters)}
+    return own.state is State.VETO and len(addresses) == 1
+
+
+def _running_config(config: ControllerConfig, meta: MetaProperties | None) -> ControllerConfig:
+    if meta is None or not meta.static_voters:
+        return with_listed_address(config)
+    return as_static_voter(config) if config.bootstrap_voters else config
 
 
 def _configuration_veto(config: ControllerConfig, own: Report, bound: list[BoundListener]) -> str | None:
     """Returns why a listed controller could not work as an initial voter. It may still join an existing quorum."""
-    listed = next((voter for voter in config.bootstrap_voters if voter.id == config.node_id), None)
+    listed = next((voter for voter in config.listed_voters if voter.id == config.node_id), None)
     if listed is None:
         return None
     check_voter_authentication(config)
+    if not config.bootstrap_voters:
+        return None  # the format has named the cluster, and Kafka's static voters may advertise any address
     if config.migration_enabled and config.bootstrap_cluster_id is None:
         return (
             "is set up to migrate a cluster from ZooKeeper. If the quorum has run before, start its voters or "
@@ -173,7 +202,7 @@ async def _decide(
         decision = bootstrap.end_round(reports)
         if isinstance(decision, Format):
             return decision
-        if meta is not None and Report(state=State.KAFKA) in reports.values():
+        if meta is not None and not meta.static_voters and Report(state=State.KAFKA) in reports.values():
             return Format(quorum_name=meta.cluster_id)  # the operator has formatted it as a standby
         if decision == ASK_AGAIN:
             continue
@@ -212,7 +241,7 @@ def _log_decision(config: ControllerConfig, own: Report, decision: Format) -> No
         log.info("joins the new quorum as an initial voter")
     elif decision.static_voters:
         log.info("rejoins the static quorum with an empty log, and will vote once it has caught up")
-    elif config.auto_join:
+    elif config.auto_join or not config.bootstrap_voters:
         log.info("joins the existing quorum as an observer, and will ask to become a voter")
     else:
         log.info(

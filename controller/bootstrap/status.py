@@ -6,7 +6,7 @@ sign is that the old brokers keep fetching with the old cluster id. A misconfigu
 same, so this causes a warning and nothing else. The warning lasts until the quorum has brokers and is a day old.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from quorate.controller.config import ControllerConfig
@@ -14,7 +14,7 @@ from quorate.controller.findings import HealthProblem
 from quorate.controller.wording import listed
 from quorate.metadata.ids import is_quorum_of, split_quorum_name
 from quorate.network.addresses import Address
-from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY
+from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, STATIC_VOTERS_KEY, VOTERS_KEY
 from quorate.raft.core.voters import VoterSet
 from quorate.raft.log.initial_voters import normalized
 
@@ -28,6 +28,15 @@ _MAX_ID_CHARACTERS: Final = 64
 _KAFKA_IMAGE_ID: Final = "5L6g3nShT-eMCtK--X86sw"
 """The cluster id that Apache Kafka's container image uses if CLUSTER_ID is not set."""
 _RUNBOOK: Final = 'follow "If all controllers lose their disks" in docs/recovery-reference.md'
+
+
+def omitted_voters_warning(controller_ids: Iterable[int], omitted_ids: Iterable[int]) -> str:
+    return (
+        f"{STATIC_VOTERS_KEY} of controller {listed(sorted(controller_ids))} omits voter "
+        f"{listed(sorted(omitted_ids))}. If the listed controllers lose their disks and are formatted again, they can "
+        "create a second cluster beside this one. List all voters on every controller and Kafka broker, and restart "
+        "them in turn."
+    )
 
 
 class BootstrapWarnings:
@@ -55,8 +64,14 @@ class BootstrapWarnings:
             del self._last_fetch_ms[next(iter(self._last_fetch_ms))]
 
     def outdated_voter_list_findings(self, voters: VoterSet) -> Iterator[HealthProblem]:
-        """Warns if this controller, on an empty disk, could create a quorum without asking a majority of `voters`."""
+        """Warns if this controller, on an empty disk, could create a quorum without asking a majority of `voters`,
+        or if its controller.quorum.voters omits any of them.
+        """
         config = self._config
+        if config.static_voters and (
+            omitted := set(voters.ids) - {voter.id for voter in config.static_voters}
+        ):
+            yield HealthProblem("outdated static voters", omitted_voters_warning([config.node_id], omitted))
         listed_ids = {voter.id for voter in config.bootstrap_voters}
         only_joins = config.cluster_id and not config.bootstrap_cluster_id
         if config.node_id not in listed_ids or only_joins:

@@ -14,6 +14,9 @@ An answer may be outdated when it arrives. Two rules deal with that:
   the same id, so all voters were empty at the same moment, between the rounds.
 - A controller that answers a confirming query discards its own current round. Otherwise a delayed answer from before
   that moment could make it join a quorum whose disks have all been lost since.
+
+If the list is controller.quorum.voters, the peers may also form a static quorum. The controller then becomes a static
+voter, which votes only after it has caught up with a leader (`safeguards.static_quorum`).
 """
 
 import random
@@ -25,7 +28,14 @@ import attrs
 
 from quorate.metadata.ids import NodeId, is_quorum_of, random_uuid, uuid_to_text
 from quorate.network.addresses import Address
-from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, ListedVoter, Report, State
+from quorate.raft.bootstrap.reports import (
+    CLUSTER_ID_KEY,
+    STATIC_VOTERS_KEY,
+    VOTERS_KEY,
+    ListedVoter,
+    Report,
+    State,
+)
 from quorate.raft.bootstrap.rules import majority_quorum, why_not_create
 from quorate.raft.log.initial_voters import InitialVoter
 
@@ -59,7 +69,7 @@ class Format:
     """The quorum's initial voters. If it is empty, the controller learns the voters from the leader's log."""
     creates_quorum: bool = False
     static_voters: tuple[NodeId, ...] = ()
-    """The voters that the leader of a static quorum has reported."""
+    """The voters of the static quorum that the controller joins."""
 
 
 ASK_AGAIN: Final = Wait("it is confirming that all listed voters are empty")
@@ -69,8 +79,19 @@ ASK_AGAIN: Final = Wait("it is confirming that all listed voters are empty")
 class Bootstrap:
     """The bootstrap state machine of one controller process. Only its reported directory id must survive a crash."""
 
-    def __init__(self, own: Report, rng: random.Random, servers: Sequence[Address] = ()) -> None:
-        """`own` is EMPTY or a VETO. `servers` are further addresses at which a controller may be running."""
+    def __init__(
+        self,
+        own: Report,
+        rng: random.Random,
+        servers: Sequence[Address] = (),
+        *,
+        has_static_list: bool = False,
+    ) -> None:
+        """`own` is EMPTY or a VETO. `servers` are further addresses at which a controller may be running.
+        `has_static_list`: the listed voters are those of controller.quorum.voters.
+        """
+        self._has_static_list = has_static_list
+        self._voters_key = STATIC_VOTERS_KEY if has_static_list else VOTERS_KEY
         self._own = own
         self._rng = rng
         self._listed = {voter.address: voter.id for voter in own.listed_voters}
@@ -94,7 +115,9 @@ class Bootstrap:
             return ASK_AGAIN
         self._is_round_valid = False
         reports = {address: answer for address, answer in answers.items() if isinstance(answer, Report)}
-        decision = self._join(reports) or self._create(answers, reports, previous)
+        decision = (
+            self._join(reports) or self._join_static(reports) or self._create(answers, reports, previous)
+        )
         if isinstance(decision, Format):
             self._own = attrs.evolve(self._own, state=State.VETO, reason="is formatting its directory")
         return decision
@@ -126,6 +149,19 @@ class Bootstrap:
                 return Format(quorum_name=name, initial_voters=report.initial_voters)
         return Format(quorum_name=name)
 
+    def _join_static(self, reports: Mapping[Address, Report]) -> Format | None:
+        """Decides whether to run as a static voter. A Kafka controller does not say what its quorum is, so the start
+        of such a voter compares its list with the leader's.
+        """
+        name = self._own.quorum_name
+        has_static_peer = any(
+            report.state is State.KAFKA or (report.is_static_voter and report.quorum_name == name)
+            for report in reports.values()
+        )
+        if self._has_static_list and has_static_peer:
+            return Format(quorum_name=name, static_voters=tuple(self._listed.values()))
+        return None
+
     def _create(
         self, answers: Answers, reports: Mapping[Address, Report], previous: tuple[InitialVoter, ...]
     ) -> Wait | Format:
@@ -140,6 +176,8 @@ class Bootstrap:
             elif answer.state is State.EMPTY:
                 empty.setdefault(voter_id, answer.directory_id)
         objections = list(self._objections(reports))
+        if objections and self._has_static_list:  # a voter that is down may be the one with the log
+            objections += [f"controller {voter}: {why.rstrip('.')}" for voter, why in failures.items()]
         why = why_not_create(
             node_id,
             self._listed.values(),
@@ -169,7 +207,7 @@ class Bootstrap:
             if isinstance(answer, Report):
                 continue
             if address in self._listed:
-                yield f"it cannot reach itself at {address} ({answer}): check node.id and {VOTERS_KEY}"
+                yield f"it cannot reach itself at {address} ({answer}): check node.id and {self._voters_key}"
             else:
                 yield (
                     f"the bootstrap server {address} might have a log ({answer}): start it, or, if the cluster "
@@ -197,7 +235,7 @@ class Bootstrap:
             is_shared = own.state is State.VETO and report.reason == own.reason
             return "waits for the same reason" if is_shared else report.reason or "is not empty"
         if not self._is_expected(address, report):
-            return f"is listed as controller {self._listed[address]} in {VOTERS_KEY}"
+            return f"is listed as controller {self._listed[address]} in {self._voters_key}"
         if report.state is State.IN_QUORUM:
             return (
                 f"has a log of cluster {report.quorum_name}, but this controller requires {own.quorum_name}"
@@ -205,9 +243,10 @@ class Bootstrap:
         if report.node_id == own.node_id and report.directory_id != own.directory_id:
             return _SAME_ID
         if report.listed_voters != own.listed_voters:
-            return _difference(VOTERS_KEY, _joined(report.listed_voters), _joined(own.listed_voters))
+            return _difference(self._voters_key, _joined(report.listed_voters), _joined(own.listed_voters))
         if report.quorum_name != own.quorum_name and own.state is State.EMPTY:
-            return _difference(CLUSTER_ID_KEY, report.quorum_name, own.quorum_name)
+            key = "--cluster-id" if self._has_static_list else CLUSTER_ID_KEY
+            return _difference(key, report.quorum_name, own.quorum_name)
         if report.metadata_version not in (0, own.metadata_version) and own.state is State.EMPTY:
             return (
                 f"would start at metadata.version {report.metadata_version}, but this controller at "

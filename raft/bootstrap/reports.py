@@ -17,13 +17,16 @@ from quorate.raft.log.identity import MetaProperties
 from quorate.raft.log.initial_voters import InitialVoter, normalized
 
 VOTERS_KEY: Final = "quorate.bootstrap.voters"
+STATIC_VOTERS_KEY: Final = "controller.quorum.voters"
 CLUSTER_ID_KEY: Final = "quorate.bootstrap.cluster.id"
+_IN_STATIC_QUORUM: Final = "is in a static quorum"
+"""The start of a static voter's reason. Peers recognize it, so it is part of the protocol."""
 _MAX_NODE_ID: Final = 2**31 - 1
 
 
 @attrs.frozen
 class ListedVoter:
-    """An entry of quorate.bootstrap.voters."""
+    """An entry of quorate.bootstrap.voters or controller.quorum.voters."""
 
     id: NodeId
     address: Address
@@ -83,13 +86,17 @@ class Report:
     quorum_name: str = ""
     """The name of its quorum (`ids.quorum_name`). Without a quorum, it is the cluster id that it requires, if any."""
     listed_voters: tuple[ListedVoter, ...] = ()
-    """The value of quorate.bootstrap.voters, if the controller is still waiting."""
+    """Its list of voters, if the controller is still waiting."""
     initial_voters: tuple[InitialVoter, ...] = ()
     """The voters with which its quorum began, as long as its log starts with them."""
     reason: str = ""
     """The reason for a veto, as a phrase that follows the controller's name."""
     metadata_version: int = 0
     """The level that a waiting controller would give a new cluster."""
+
+    @property
+    def is_static_voter(self) -> bool:
+        return self.state is State.VETO and self.reason.startswith(_IN_STATIC_QUORUM)
 
 
 def running_report(meta: MetaProperties, history: VoterHistory, listener: str) -> Report:
@@ -102,7 +109,7 @@ def running_report(meta: MetaProperties, history: VoterHistory, listener: str) -
     )
     if history.is_static:
         reason = (
-            "is in a static quorum, which an empty voter rejoins once it has a leader "
+            f"{_IN_STATIC_QUORUM}, which an empty voter rejoins once it has a leader "
             "(docs/mixed-quorum-reference.md)"
         )
         return attrs.evolve(report, state=State.VETO, reason=reason)

@@ -7,6 +7,12 @@ format it for a new quorum or an existing one.
 An empty controller stores its future directory id in the file `RESERVED_ID` before it tells a peer. It can then crash
 at any point, and still be the voter that the new quorum expects. The file is deleted before the controller first
 votes (`open_directory`), so a directory that loses its log afterwards never gets that id again.
+
+With controller.quorum.voters, the operator formats the directory, and the same command serves a new cluster and a lost
+disk. The result is a static voter's directory, whose first start asks the peers what it is. It may create a quorum only
+if a plain format has left the marker `may_create_quorum`. A decision for a dynamic quorum takes effect with one file:
+the first snapshot, or `JOINS`. From then on the marker is void, and the next write removes it. Release 0.9.0 ignores the
+marker, and starts a static voter, which also voids it.
 """
 
 import contextlib
@@ -46,6 +52,7 @@ from quorate.raft.log.errors import (
     HalfFormatted,
     NotFormatted,
     QuorumStateRefused,
+    StorageRefused,
     new_cluster_advice,
 )
 from quorate.raft.log.identity import DirectoryLock, MetaProperties, check_identity, read_meta
@@ -68,6 +75,8 @@ class BootstrapDirectory:
     """quorate.bootstrap.cluster.id: the id with which a quorum may be created."""
     existing_cluster_id: str | None = None
     """cluster.id, which alone does not permit a new quorum: old brokers would follow it."""
+    has_static_list: bool = False
+    """Whether `voters` is controller.quorum.voters, which never formats a directory."""
 
     def prepare(self, rng: random.Random) -> Report | None:
         """Returns the controller's own report, or None if it starts with its directory as it is.
@@ -76,18 +85,38 @@ class BootstrapDirectory:
             StorageRefused: the directory is damaged, in use, or not this node's. StorageFailed: an I/O error.
         """
         meta = self.read_meta()
+        if self.has_static_list:
+            return None if meta is None else self._prepare_static(meta)
         if meta is None:
             directory_id = self._reserve_id(rng)
         elif meta.cluster_id == self.new_cluster_id and self.is_unused(meta):
             directory_id = meta.directory_id
         else:
             return None
-        veto = self._veto()
+        return self._report(directory_id, self.new_cluster_id or self.existing_cluster_id or "", self._veto())
+
+    def _prepare_static(self, meta: MetaProperties) -> Report | None:
+        if not meta.static_voters:
+            return None
+        names = self._names()
+        joins = layout.JOINS in names
+        if joins or not self._has_no_history(meta):
+            is_dynamic = joins or (meta.may_create_quorum and layout.snapshot_name(LOG_START) in names)
+            self._end_first_start(meta, static_voters=() if is_dynamic else meta.static_voters)
+            return None
+        if meta.may_create_quorum:
+            return self._report(meta.directory_id, meta.cluster_id, self._veto())
+        if meta.static_voters != tuple(voter.id for voter in self.voters):
+            return None  # the start refuses a changed list
+        veto = "was not formatted for a new quorum, so it only joins an existing one"
+        return self._report(meta.directory_id, meta.cluster_id, self._veto() or veto)
+
+    def _report(self, directory_id: uuid.UUID, quorum_name: str, veto: str) -> Report:
         return Report(
             state=State.VETO if veto else State.EMPTY,
             node_id=self.node_id,
             directory_id=directory_id,
-            quorum_name=self.new_cluster_id or self.existing_cluster_id or "",
+            quorum_name=quorum_name,
             listed_voters=self.voters,
             reason=veto,
         )
@@ -114,9 +143,38 @@ class BootstrapDirectory:
         )
         meta = self.read_meta()
         if meta is None or meta.directory_id != own.directory_id:
+            if self.has_static_list:
+                raise StorageRefused(
+                    "The directory was removed or replaced while the controller waited",
+                    where=self.path,
+                    remedy="check its mount, and start the controller again",
+                )
             format_directory(plan, rng, self.files)  # refuses if someone else has formatted it meanwhile
-        elif decision.initial_voters:
+            return
+        if decision.initial_voters:
             self._add_initial_voters(plan, rng)
+        elif self.has_static_list and not decision.static_voters:
+            self._write("Joining the quorum", layout.JOINS, b"")
+        if self.has_static_list:
+            self._end_first_start(meta, static_voters=decision.static_voters, recovery_id=plan.recovery_id)
+
+    def _end_first_start(
+        self, meta: MetaProperties, *, static_voters: tuple[NodeId, ...], recovery_id: uuid.UUID | None = None
+    ) -> None:
+        """Removes the marker, and stores what kind of quorum the directory belongs to."""
+        decided = attrs.evolve(
+            meta,
+            may_create_quorum=False,
+            static_voters=static_voters,
+            recovery_id=recovery_id or meta.recovery_id,
+        )
+        if decided != meta:
+            self._write("Completing the first start", layout.META_PROPERTIES, decided.encode())
+
+    def _write(self, action: str, name: str, content: bytes) -> None:
+        with failing_storage(action, self.path), DirectoryLock.held(self.files, self.path):
+            self.files.sync_directory(self.path)  # a crash may have left the previous step unsynced
+            replace_file(self.files, self.path / name, content)
 
     def read_meta(self) -> MetaProperties | None:
         """Returns the directory's identity, or None if the controller may format it."""
@@ -133,7 +191,10 @@ class BootstrapDirectory:
 
     def is_unused(self, meta: MetaProperties) -> bool:
         """Tells whether a formatted directory has no voters, and has never seen a record or an election."""
-        if meta.static_voters or meta.recovery_id is not None or self._recovery_marker() is not None:
+        return not meta.static_voters and self._recovery_marker() is None and self._has_no_history(meta)
+
+    def _has_no_history(self, meta: MetaProperties) -> bool:
+        if meta.recovery_id is not None:
             return False
         try:
             election = QuorumStateFile(self.files, self.path).read()
@@ -162,10 +223,13 @@ class BootstrapDirectory:
                 "(see docs/recovery.md)"
             )
         if self.existing_cluster_id and not self.new_cluster_id:
-            return (
-                f"has cluster.id={self.existing_cluster_id}, so it only joins that cluster: "
-                + new_cluster_advice(f"set {CLUSTER_ID_KEY} (in a container, BOOTSTRAP_QUORUM=true)")
+            remedy = (
+                "remove that key, and format an empty directory"
+                if self.has_static_list
+                else f"set {CLUSTER_ID_KEY} (in a container, BOOTSTRAP_QUORUM=true)"
             )
+            advice = new_cluster_advice(remedy)
+            return f"has cluster.id={self.existing_cluster_id}, so it only joins that cluster: {advice}"
         return ""
 
     def _reserve_id(self, rng: random.Random) -> uuid.UUID:

@@ -103,7 +103,9 @@ class FormatPlan:
     directory_id: uuid.UUID | None = None
     """The id that a bootstrapping controller has reserved."""
     static_voters: tuple[NodeId, ...] = ()
-    """The voter ids of the static quorum in which the node has lost its disk."""
+    """The ids in controller.quorum.voters."""
+    may_create_quorum: bool = False
+    """Whether the first start may create a quorum of those voters (`raft.bootstrap.storage`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -133,6 +135,7 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
         recovery_id=plan.recovery_id,
         format=plan.format,
         static_voters=plan.static_voters,
+        may_create_quorum=plan.may_create_quorum,
     )
     with failing_storage("Formatting the directory", plan.directory):
         files.make_directory(plan.directory)

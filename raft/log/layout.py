@@ -13,7 +13,8 @@ file.
     .discarded/<end offset>-<epoch>/                records that were removed because the leader's log differs
     reserve                                         disk space for a controlled shutdown when the disk is full
     successor                                       a recovered quorum has replaced this node's, so it must not serve
-    joins                                           from `storage join`: the controller makes itself a voter, once
+    joins                                           from `storage join` or a first start: the controller makes itself
+                                                    a voter, once
     refused-logs                                    the log ends of Kafka brokers whose fetches are rejected, because
                                                     they have committed records that this quorum lacks
 

@@ -130,14 +130,17 @@ def check_controller_volumes(config: NodeConfig, warn: Warn) -> None:
     own = config.metadata_log_dir
     if _CONTAINER.root is None or (_has_run(own) and _inspect(own, _metadata_in) is not _KAFKA):
         return
-    log_dirs = [
-        path.strip() for key in ("log.dirs", "log.dir") for path in config.static.get(key, "").split(",")
-    ]
-    configured = [Path(path).absolute() for path in log_dirs if path]
     standard = [_CONTAINER.root / path for path in (CONTROLLER_DIRECTORY, *_KAFKA_DIRECTORIES)]
-    candidates = _candidates(_CONTAINER.root, [own, *configured, *standard], config.node_id)
+    candidates = _candidates(_CONTAINER.root, [own, *log_dirs(config), *standard], config.node_id)
     _refuse_if_found(own, candidates, _metadata_in)
     warn(list(_unused_volumes(standard[1:], [own])))
+
+
+def log_dirs(config: NodeConfig) -> list[Path]:
+    texts = [
+        text.strip() for key in ("log.dirs", "log.dir") for text in config.static.get(key, "").split(",")
+    ]
+    return [Path(text).absolute() for text in texts if text]
 
 
 def check_member_volumes(own: Path, data_dir: Path | None, member_id: int, warn: Warn) -> None:

@@ -378,7 +378,7 @@ def _own_findings(
             "voter-list",
             VoterSeverity.WARNING,
             "controller.quorum.voters is set, but the quorum is dynamic.",
-            why="a taken-over directory ignores that key, but a newly formatted one does not start with it",
+            why="a taken-over directory ignores that key, but a new one cannot join Kafka voters with it",
             remedy="replace it with controller.quorum.bootstrap.servers",
         )
     yield from _credential_findings(file)

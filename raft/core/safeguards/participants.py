@@ -122,8 +122,7 @@ def poll_lost_log(core: CoreState) -> None:
     elif is_static:
         core.warn_once(
             "is a static voter with a new directory, and does not vote until it has caught up with a leader. Start "
-            "all other voters. For a new cluster, or one with kraft.version 1, replace controller.quorum.voters by "
-            "controller.quorum.bootstrap.servers and format the directory again "
+            "all other voters. For a new cluster, or one with kraft.version 1, format an empty directory instead "
             "(docs/mixed-quorum-reference.md#a-static-voter-that-lost-its-disk)"
         )
     elif not core.log.voters.static:

@@ -2,7 +2,7 @@
 
 Such a quorum knows its voters by node id alone, so no peer can tell a new disk from the old one. The voter itself
 assumes that a new directory has a predecessor, which has voted and acknowledged records. So Quorate joins static
-quorums, and never creates one.
+quorums, and creates only dynamic ones.
 
 Safety rule: the voter does not vote until it has caught up with a leader (`participants.poll_lost_log`). Otherwise: A
 commits x with W, and stops. W loses its disk and elects B, which lacks x.

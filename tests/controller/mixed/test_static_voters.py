@@ -97,7 +97,7 @@ def test_an_upgraded_or_recovered_quorum_ignores_the_list(tmp_path, ids, dynamic
         ((1, 2, 3), True, None),
         ((1, 2), True, "the quorum has other voters"),
         ((1, 2, 3), False, "the quorum is dynamic"),
-        ((1,), True, "does not create static quorums"),
+        ((1,), True, "has no quorum to join"),
     ],
 )
 async def test_a_new_directory_is_compared_with_the_leaders_quorum(

@@ -9,7 +9,7 @@ from quorate.admin.text import parsing
 from quorate.admin.text.parsing import is_digits
 from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.cli.commands.storage.kafka_broker import show_formatted_broker
-from quorate.cli.container.earlier_data import check_controller_volumes
+from quorate.cli.container.earlier_data import check_controller_volumes, has_kafka_data, log_dirs
 from quorate.cli.terminal.initial_voter_options import (
     InitialControllersOption,
     initial_voters,
@@ -24,8 +24,9 @@ from quorate.controller.handlers.credentials import scram_record
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
 from quorate.disks.kafka_disks.kafka_storage import format_kafka_broker
 from quorate.disks.metadata_logs.identity import check_cluster_id, controller_endpoint
-from quorate.metadata.command_errors import WrongUsage, option_value
+from quorate.metadata.command_errors import Refused, WrongUsage, option_value
 from quorate.metadata.ids import NodeId, uuid_to_text
+from quorate.metadata.path_checks import is_file
 from quorate.metadata.printable import Lines
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -40,6 +41,7 @@ from quorate.metadata.records.features import (
     parse_metadata_version,
 )
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.layout import META_PROPERTIES
 from quorate.server.config.node import NodeConfig
 
 ClusterIdOption = Annotated[
@@ -114,10 +116,14 @@ def format_storage(
 
     The directory is the metadata.log.dir of CONFIG. After a crash it can be formatted again.
 
+    With controller.quorum.voters, a new cluster needs no option: the first start asks the listed voters, and they
+    create a quorum if all of them are empty. For a lost disk add --no-initial-controllers, which never creates one.
+
     Never format a voter whose disk was lost with --initial-controllers again. It would get its old directory id and
     vote without its old votes and log: committed records could be lost. Format it with --no-initial-controllers: it
     then starts as an observer. Then use `quorate quorum replace-controller`.
     """
+    cluster_id = cluster_id.removeprefix("=")  # kafka-storage accepts -t=ID
     check_cluster_id(cluster_id, printer.warn)
     if kafka_broker:
         _reject_quorum_options(
@@ -142,6 +148,9 @@ def format_storage(
         first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram)),
         ignore_formatted=ignore_formatted,
         static_voters=_static_voters(node),
+        may_create_quorum=bool(_static_voters(node))
+        and not no_initial_controllers
+        and node.cluster_id is None,
     )
     _check_initial_voter(printer, node, plan)
     formatted = format_directory(plan, random.SystemRandom())
@@ -164,9 +173,23 @@ def _static_voters(node: NodeConfig) -> tuple[NodeId, ...]:
 
 
 def _check_initial_voter(printer: Printer, node: NodeConfig, plan: FormatPlan) -> None:
-    if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
+    if isinstance(node, ControllerConfig) and (plan.quorum is not Quorum.NONE or plan.may_create_quorum):
         check_voter_authentication(node)
         check_controller_volumes(node, printer.warn)
+    if plan.may_create_quorum and not is_file(plan.directory / META_PROPERTIES):
+        _check_no_kafka_data(node)
+
+
+def _check_no_kafka_data(node: NodeConfig) -> None:
+    """Catches an operator who sets a new metadata.log.dir and formats it, instead of taking over."""
+    if directory := next(filter(has_kafka_data, log_dirs(node)), None):
+        raise Refused(
+            "log.dirs has the data of an Apache Kafka node.",
+            where=str(directory),
+            why=f"in {node.metadata_log_dir} the controller would start empty",
+            remedy="to keep the cluster, run `quorate storage take-over`.\n"
+            "To replace a lost disk, add --no-initial-controllers",
+        )
 
 
 def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:
@@ -193,9 +216,16 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *
         return f"{subject} is already formatted; nothing was changed."
     if not plan.is_controller:
         return f"Formatted {subject}."
-    if plan.static_voters:
+    if plan.may_create_quorum:
         return Lines.of(
-            f"Formatted {subject}, to replace a lost disk in a static quorum.",
+            f"Formatted {subject} with metadata.version {describe_level(metadata_version)}.",
+            "Its first start joins the quorum of the listed voters, or creates one if all of",
+            "them run and are empty.",
+        )
+    if plan.static_voters:
+        cause = "" if node.cluster_id is None else " The configuration has cluster.id."
+        return Lines.of(
+            f"Formatted {subject}, to replace a lost disk.{cause}",
             "It votes only after it has caught up with a leader, so it cannot start a new cluster.",
             "If this voter's Kafka directory still exists, use `quorate storage take-over` instead.",
         )
@@ -223,9 +253,8 @@ def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool)
         if standalone or initial is not None:
             raise WrongUsage(
                 f"{selected[0].value} and controller.quorum.voters exclude each other.",
-                why="the option creates a new quorum, and the setting joins a static quorum that Kafka has created",
-                remedy="to replace a lost disk, omit the option. For a new cluster, replace the setting with\n"
-                "controller.quorum.bootstrap.servers",
+                why="both name the initial voters",
+                remedy="for a new cluster, omit the option. For a lost disk, give --no-initial-controllers",
             )
         return Quorum.NONE
     if selected:
