@@ -52,10 +52,11 @@ def with_listed_address(config: ControllerConfig) -> ControllerConfig:
     loopback address, and a voter with a new disk would not recognize its former entry.
     """
     first = _first(config, config.advertised_listeners)
-    own = next((voter.address for voter in config.static_voters if voter.id == config.node_id), None)
-    if own is None or is_loopback(own.host) or not is_loopback(first.host):
+    host = _listed_host(config) if config.static_voters else None
+    is_local = is_loopback(_first(config, config.listeners).host)
+    if host is None or is_loopback(host) or is_local or not is_loopback(first.host):
         return config
-    listed = Endpoint(first.name, own.host, own.port)
+    listed = attrs.evolve(first, host=host)
     endpoints = tuple(listed if endpoint == first else endpoint for endpoint in config.advertised_listeners)
     return attrs.evolve(config, advertised_listeners=endpoints)
 

@@ -30,9 +30,9 @@ _KAFKA_IMAGE_ID: Final = "5L6g3nShT-eMCtK--X86sw"
 _RUNBOOK: Final = 'follow "If all controllers lose their disks" in docs/recovery-reference.md'
 
 
-def omitted_voters_warning(controller_ids: Iterable[int], omitted_ids: Iterable[int]) -> str:
+def omitted_voters_warning(controller_id: int, omitted_ids: Iterable[int]) -> str:
     return (
-        f"{STATIC_VOTERS_KEY} of controller {listed(sorted(controller_ids))} omits voter "
+        f"{STATIC_VOTERS_KEY} of controller {controller_id} omits voter "
         f"{listed(sorted(omitted_ids))}. If the listed controllers lose their disks and are formatted again, they can "
         "create a second cluster beside this one. List all voters on every controller and Kafka broker, and restart "
         "them in turn."
@@ -71,7 +71,7 @@ class BootstrapWarnings:
         if config.static_voters and (
             omitted := set(voters.ids) - {voter.id for voter in config.static_voters}
         ):
-            yield HealthProblem("outdated static voters", omitted_voters_warning([config.node_id], omitted))
+            yield HealthProblem("outdated static voters", omitted_voters_warning(config.node_id, omitted))
         listed_ids = {voter.id for voter in config.bootstrap_voters}
         only_joins = config.cluster_id and not config.bootstrap_cluster_id
         if config.node_id not in listed_ids or only_joins:

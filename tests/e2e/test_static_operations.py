@@ -43,7 +43,9 @@ class StaticCluster(Cluster):
 
     def new_disk(self, node: Node) -> None:
         shutil.rmtree(node.files.data, ignore_errors=True)
-        formatted = call_main("storage", "format", node.files.config, "--cluster-id", self.cluster_id)
+        formatted = call_main(
+            "storage", "format", node.files.config, "--cluster-id", self.cluster_id, JOINING
+        )
         assert "cannot start a new cluster" in formatted.checked().out
 
     def run(self, *args: object, timeout_s: int = 120):
@@ -185,3 +187,14 @@ def test_one_lost_disk_catches_up_and_two_need_a_recovery(cluster):
     cluster.run("quorum", "check-recovery", "--wait").checked()
     cluster.check_writes()
     assert call_main("storage", "info", third.files.config, "--json").json()["kraft_version"] == 1
+
+
+def test_a_format_without_options_rejoins_the_static_quorum(cluster):
+    third = cluster.voters[2]
+    trio.run(third.crash)
+    shutil.rmtree(third.files.data)
+    call_main("storage", "format", third.files.config, "-t", cluster.cluster_id).checked()
+    trio.run(third.start)
+    cluster.run("quorum", "watch", "--until-healthy").checked()
+    cluster.check_writes()
+    assert "1, 2, 3 (kraft.version 0)" in call_main("storage", "info", third.files.config).out

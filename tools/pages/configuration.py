@@ -249,8 +249,8 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     ),
     "controller.quorum.bootstrap.servers": "Addresses of some controllers, through which the quorum is found.",
     "controller.quorum.voters": (
-        "The voters of a static quorum that Kafka has created, as `id@host:port`. They are also the default bootstrap "
-        "servers (docs/mixed-quorum-reference.md)."
+        "The voters, as `id@host:port`. After `storage format`, the first start joins their quorum, or creates a "
+        "dynamic one if all are empty. They are also the default bootstrap servers (docs/deploy.md)."
     ),
     "controller.quorum.election.backoff.max.ms": "Longest wait after a lost election.",
     "controller.quorum.election.timeout.ms": (

@@ -20,6 +20,7 @@ from quorate.metadata.protocol.brokers import UnregisterControllerRequest
 from quorate.network.addresses import Address, parse_server
 from quorate.procedures.mixed_quorum.removal_check import check_removal
 from quorate.procedures.mixed_quorum.voter_check import check_new_voter, wait_for_observer
+from quorate.procedures.mixed_quorum.voter_list_check import check_voter_lists
 
 NodeArgument = Annotated[int, typer.Argument(metavar="NODE_ID", min=0, help="The controller's node.id.")]
 DirectoryIdOption = Annotated[
@@ -192,6 +193,7 @@ async def _change(
     if not force:
         await voters.check_majority(session, steps)
     session.printer.warn(await check_removal(session, before, steps, force=force))
+    session.printer.warn(await check_voter_lists(session, before, steps))
     if not dry_run:
         with session.printer.progress("Waiting for the quorum") as progress:
             for step in steps:
