@@ -1,7 +1,7 @@
 """`quorate storage format`: formats a node's metadata directory; the options are those of kafka-storage."""
 
 import random
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -40,7 +40,7 @@ from quorate.metadata.records.features import (
     format_records,
     parse_metadata_version,
 )
-from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.raft.log.directory import FormatPlan, Formatted, Quorum, format_directory
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.server.config.node import NodeConfig
 
@@ -156,7 +156,14 @@ def format_storage(
     formatted = format_directory(plan, random.SystemRandom())
     if not formatted.already:
         warn_about_voters(plan.initial, node)
-    document = {
+    text = _formatted_text(node, plan, metadata_version, already=formatted.already)
+    printer.show(_document(node, plan, formatted, metadata_version), text)
+
+
+def _document(
+    node: NodeConfig, plan: FormatPlan, formatted: Formatted, metadata_version: int
+) -> dict[str, Any]:
+    return {
         "directory": str(plan.directory),
         "role": node.ROLE,
         "node_id": formatted.meta.node_id,
@@ -165,7 +172,6 @@ def format_storage(
         "metadata_version": metadata_version if plan.is_controller else None,
         "already_formatted": formatted.already,
     }
-    printer.show(document, _formatted_text(node, plan, metadata_version, already=formatted.already))
 
 
 def _static_voters(node: NodeConfig) -> tuple[NodeId, ...]:
@@ -226,6 +232,7 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *
         cause = "" if node.cluster_id is None else " The configuration has cluster.id."
         return Lines.of(
             f"Formatted {subject}, to replace a lost disk.{cause}",
+            "It joins the static quorum or the dynamic one that the listed voters have.",
             "It votes only after it has caught up with a leader, so it cannot start a new cluster.",
             "If this voter's Kafka directory still exists, use `quorate storage take-over` instead.",
         )
