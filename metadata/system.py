@@ -297,6 +297,21 @@ def unread_bytes(fd: int) -> int:
     return _socket_count(fd, termios.FIONREAD)
 
 
+def has_peer_closed(fd: int) -> bool:
+    """Tells whether the peer has closed or reset a socket's connection, even if unread data precedes that.
+
+    macOS lacks POLLRDHUP, and reports POLLHUP instead. Without `poll`, the answer is False.
+    """
+    if fd < 0:
+        return True
+    if not hasattr(select, "poll"):
+        return False
+    closed = select.POLLHUP | select.POLLERR | getattr(select, "POLLRDHUP", 0)
+    poll = select.poll()
+    poll.register(fd, select.POLLIN | closed)
+    return any(events & closed for _, events in poll.poll(0))
+
+
 def unsent_bytes(fd: int) -> int:
     """Returns the number of bytes that a TCP socket has queued but not sent. It is 0 on systems other than Linux."""
     return _socket_count(fd, _SIOCOUTQNSD) if _is_linux() else 0

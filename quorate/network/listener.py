@@ -23,6 +23,7 @@ from typing import Any, Final
 import structlog
 import trio
 
+from quorate.metadata import system
 from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.protocol import brokers, ensemble, raft
@@ -65,6 +66,7 @@ _PEER_API_KEYS: Final = frozenset(
 )
 """The requests of controllers and brokers: a full node makes room for their connections."""
 _CLIENT_API_KEYS: Final = frozenset(APIS.keys() - _PEER_API_KEYS)
+_REGISTRATION: Final = brokers.BrokerRegistrationRequest.api_key
 _EXPIRE_SPARE_S: Final = 1.0
 _SHARE_MS: Final = 2
 """If requests take long, a connection's share of a turn is what fits into this time."""
@@ -228,8 +230,8 @@ class _Connection:
         "_decode", "_deferred_frame", "_direct", "_finishing", "_identified_for", "_idle", "_intake",
         "_is_closed", "_large_calls", "_limiter", "_limits", "_listener_name", "_muted_until_ms", "_nursery",
         "_own_tags", "_pending", "_principal", "_protocol_error", "_reader_blocked", "_reader_waits",
-        "_reading", "_ready", "_reauthentication", "_received_bytes", "_serves", "_service", "_stream",
-        "active_ms", "client_host", "in_progress", "refusal", "unread_bytes",
+        "_reading", "_ready", "_reauthentication", "_received_bytes", "_registrations", "_serves", "_service",
+        "_socket", "_stream", "active_ms", "client_host", "in_progress", "refusal", "unread_bytes",
     )  # fmt: skip
 
     def __init__(
@@ -247,6 +249,8 @@ class _Connection:
         self.active_ms = self._now_ms()
         self._connection_id = connection_id
         self._stream = stream
+        self._socket = stream.socket if isinstance(stream, trio.SocketStream) else None  # also below TLS
+        self._registrations = 0  # broker registrations without a response
         self._principal = ANONYMOUS
         self._by_token = False
         self._own_tags = False  # until the client says that it is Quorate
@@ -302,8 +306,17 @@ class _Connection:
         self.close()
 
     def is_open(self) -> bool:
-        """Whether neither side has closed the connection. The kernel closes it for a killed process."""
-        return not self._is_closed
+        """Whether neither side has closed the connection. The kernel closes it for a killed process.
+
+        While a broker waits for its registration, a close counts even if it is still unread: after a pause of this
+        process, an abandoned request is read before the close behind it. That costs a system call, so other requests
+        learn of a close when it is read.
+        """
+        if self._is_closed:
+            return False
+        if self._registrations and self._socket is not None:
+            return not system.has_peer_closed(self._socket.fileno())
+        return True
 
     def close(self) -> None:
         """Closes the connection."""
@@ -348,6 +361,8 @@ class _Connection:
         if self._is_closed:
             return  # the connection is closed
         self._limiter.request_finished(self)
+        if call.api_key == _REGISTRATION:
+            self._registrations -= 1
         if self._large_calls and call in self._large_calls:
             self._large_calls.remove(call)
             self._intake.release(len(call.frame))
@@ -514,6 +529,8 @@ class _Connection:
             self._ready.unpark()
             return None
         self._limiter.request_started(self)
+        if call.api_key == _REGISTRATION:
+            self._registrations += 1
         if self._reauthentication is not None and self._handle_sasl_request(call, self._reauthentication):
             return call
         if call.api_key == API_VERSIONS:

@@ -9,7 +9,7 @@ the live broker would acknowledge acks=1 writes that it truncates later.
 
 The registration waits once, for at most 0.5 s. A broker has no proof if it registered under a Kafka controller or
 Quorate 0.8.0 or earlier, while early fencing was off or probes were dropped, or from another source address than it has
-now.
+now. Nor has one that gave up on its request during the probe.
 """
 
 import ipaddress
@@ -88,18 +88,25 @@ class RegistrationProbes:
         yield from self.in_flight.values()
         yield from self.waiting
 
-    def start_probes(self) -> tuple[Probe, ...]:
-        """Returns the probes that the limit allows to start now."""
+    def start_probes(self) -> tuple[list[Probe], list[PendingRequest]]:
+        """Returns the probes that the limit allows to start now, and the registrations that are dropped instead.
+
+        A registration whose connection has closed is dropped. It could get no marker, and if it were written, the
+        broker's repetition would not be probed. No broker starves: a dropped registration takes no probe, and one whose
+        probe has started is never dropped, however long that takes.
+        """
         started: list[Probe] = []
+        dropped: list[PendingRequest] = []
         while self.waiting and len(self.in_flight) < MAX_REGISTRATION_PROBES:
             pending = self.waiting.popleft()
+            if not pending.connected():
+                dropped.append(pending)
+                continue
             request, host = pending.request, source_host(pending)
-            # A request whose sender has given up must not keep the others waiting.
-            ports = ports_to_probe(request.listeners, host) if pending.connected() else ()
-            probe = Probe(request.broker_id, host, ports)
+            probe = Probe(request.broker_id, host, ports_to_probe(request.listeners, host))
             self.in_flight[probe] = pending
             started.append(probe)
-        return tuple(started)
+        return started, dropped
 
     def release(self, event: PortsProbed) -> PendingRequest:
         """Removes and returns the probe's registration, with a marker for each port that refused.

@@ -170,11 +170,24 @@ def test_two_probes_of_one_process_store_each_marker_once():
 
 
 def test_a_broker_whose_timeout_is_shorter_than_a_dropped_probe_registers():
-    cluster = peers()
-    cluster.register(REQUEST, {}, connected=Connection(is_open=False))
+    cluster, connection = peers(), Connection()
+    _, (probe,) = cluster.submit_registration(REQUEST, connected=connection)
+    connection.is_open = False
+    finish(cluster, probe, {})
     token, probes = cluster.submit_registration(REQUEST)
     cluster.node.pass_time(0)
     assert (probes, cluster.node.responses[token].error_code) == ((), ErrorCode.none)
+
+
+def test_an_abandoned_registration_is_dropped_and_its_repetition_gets_proof():
+    cluster = peers()
+    token, probes = cluster.submit_registration(REQUEST, connected=Connection(is_open=False))
+    cluster.node.pass_time(0)
+    assert (probes, cluster.node.responses[token].error_code) == ((), ErrorCode.request_timed_out)
+    assert cluster.node.controller.newest_image.cluster.broker(1) is None
+
+    assert cluster.register(REQUEST, REFUSING).error_code is ErrorCode.none
+    assert markers(cluster) == MARKERS
 
 
 # ---- limits and failovers
@@ -196,11 +209,30 @@ def test_many_brokers_that_start_at_once_all_get_proof_from_few_probes_in_flight
     assert all(markers(cluster, id) == MARKERS for id in range(10, 10 + count))
 
 
-def test_a_waiting_registration_whose_sender_has_gone_opens_no_connection():
+def test_waiting_registrations_whose_senders_have_gone_make_way_for_the_next_one():
     cluster, connection = peers(), Connection()
-    _, in_flight = submit_many(cluster, MAX_REGISTRATION_PROBES + 1, connected=connection)
+    tokens, in_flight = submit_many(cluster, MAX_REGISTRATION_PROBES + 3, connected=connection)
+    cluster.submit_registration(REQUEST)
     connection.is_open = False
-    assert [probe.ports for probe in finish(cluster, in_flight[0])] == [()]
+    assert [probe.broker_id for probe in finish(cluster, in_flight[0])] == [1]
+    assert {cluster.node.responses[token].error_code for token in tokens[-3:]} == {
+        ErrorCode.request_timed_out
+    }
+    assert set(cluster.node.controller.newest_image.cluster.brokers) == {2, 3, 10}
+
+
+def test_no_broker_starves_if_every_probe_outlasts_every_connection():
+    cluster, ids = peers(), set(range(10, 10 + 3 * MAX_REGISTRATION_PROBES))
+    for _ in range(3):
+        connection, in_flight = Connection(), []
+        for id in sorted(ids):
+            in_flight += cluster.submit_registration(
+                with_ports(registration(id), PORTS), connected=connection
+            )[1]
+        connection.is_open = False
+        for probe in in_flight:
+            finish(cluster, probe, {})
+    assert ids <= set(cluster.node.controller.committed_image.cluster.brokers)
 
 
 def test_registrations_beyond_the_queue_limit_are_rejected():
