@@ -13,6 +13,7 @@ import trio
 from quorate.broker.auto_format import format_if_empty
 from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
+from quorate.broker.coordinator_lookups import CoordinatorLookups
 from quorate.broker.forwarder import Forwarder
 from quorate.broker.forwarding_channels import CHANNELS
 from quorate.broker.health import broker_checks
@@ -150,6 +151,7 @@ class _Broker:
             max_frame_bytes=config.max_frame_bytes,
         )
         self._scheduler = ReadScheduler()
+        self._lookups = CoordinatorLookups(config.listener_security, f"{client_id}-lookup")
         self._lifecycle = LifecycleManager(
             _registration(config, directory, bound, rng), lifecycle_settings(config), self._heartbeats, rng
         )
@@ -182,6 +184,7 @@ class _Broker:
             kraft_version=lambda: self._parts.node.voters.kraft_version,
             quorum=lambda: self._parts.node.quorum_status(),
             controller_versions=self._versions_of_controller,
+            repeat_lookup=self._lookups.repeat,
         )
         self._listeners = make_listeners(config, certificates, self._server, lambda: self._machine.image)
 
@@ -195,6 +198,7 @@ class _Broker:
         await nursery.start(self._parts.node.run)
         nursery.start_soon(self._forwarder.run)
         nursery.start_soon(self._scheduler.run)
+        nursery.start_soon(self._lookups.run)
         nursery.start_soon(self._lifecycle.run)
         supervise(nursery, "collecting garbage", freeze_as_image_changes, self._machine.complete_image)
         if self._metrics is not None:

@@ -27,7 +27,7 @@ from quorate.server.access.request_authorizer import RequestAuthorizer
 from quorate.server.authorizer_loading import load_custom_authorizer
 from quorate.server.queries.api_versions import api_versions_response, rebootstrap_response
 from quorate.server.queries.configs import DescribingNode
-from quorate.server.queries.coordinators import find_coordinator_response, is_redirect
+from quorate.server.queries.coordinators import Redirect, find_coordinator_response, redirect_of
 from quorate.server.queries.image_reads import ImageReads, ReadContext
 from quorate.server.queries.quorum import describe_quorum_response
 from quorate.server.queries.read_scheduler import ReadScheduler
@@ -59,9 +59,11 @@ class BrokerServer:
         kraft_version: Callable[[], int],
         quorum: Callable[[], QuorumStatus],
         controller_versions: Callable[[], cluster.ApiVersionsResponse | None],
+        repeat_lookup: Callable[[str, Redirect], None],
     ) -> None:
         """`image`: the published image, empty before the first; `published`: the same, but None before the first.
         `quorum`: this broker's view of it; `controller_versions`: the active controller's ApiVersions response.
+        `repeat_lookup` gets the client's listener name, and may be called in a worker thread.
         """
         self._config = config
         self._cluster_id = cluster_id
@@ -76,6 +78,7 @@ class BrokerServer:
         self._kraft_version = kraft_version
         self._quorum = quorum
         self._controller_versions = controller_versions
+        self._repeat_lookup = repeat_lookup
         self._topic_creator = AutoTopicCreator(config, forwarder)
         self._reads = ImageReads(
             ReadContext(
@@ -152,7 +155,9 @@ class BrokerServer:
         response = find_coordinator_response(
             image, call.request, self._viewpoint(call), call.api_version, permits
         )
-        call.closes_connection = is_redirect(image, call.request, response)
+        if (redirect := redirect_of(image, call.request, response)) is not None:
+            call.closes_connection = True
+            self._repeat_lookup(call.listener_name, redirect)
         return response
 
     def _list_transactions(self, call: Call, image: MetadataImage) -> Any:

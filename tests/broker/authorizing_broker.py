@@ -38,6 +38,7 @@ class AuthorizingBroker:
     def __init__(self, *rights: Right, published: bool = True, **settings: Any) -> None:
         self.image = with_rights(CLUSTER.image(), rights)
         self.forwarded: list[Any] = []
+        self.repeated: list[Any] = []
         forwarder: Any = self
         self.server = BrokerServer(
             config=attrs.evolve(GUARDED, **settings),
@@ -49,6 +50,7 @@ class AuthorizingBroker:
             kraft_version=lambda: 1,
             quorum=lambda: QUORUM,
             controller_versions=lambda: None,
+            repeat_lookup=lambda _listener, redirect: self.repeated.append(redirect),
         )
 
     def forward(self, call: Any) -> None:

@@ -17,6 +17,7 @@ from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import decode_request
 from quorate.network.listener import Listener
 from quorate.raft.status.quorum import QuorumStatus, ReplicaStatus
+from quorate.server.queries.coordinators import Redirect
 from quorate.server.queries.read_scheduler import ReadScheduler
 from tests.broker.wire import Sent, Wire, leader
 from tests.network.streams import Client, MemorySource
@@ -60,6 +61,7 @@ class BrokerAndClient:
         self.image: MetadataImage = IMAGE
         self.controller: ApiVersionsResponse | None = None
         self.quorum = QUORUM
+        self.repeated: list[tuple[str, Redirect]] = []
         self.server = BrokerServer(
             config=config,
             cluster_id="a-cluster",
@@ -70,6 +72,7 @@ class BrokerAndClient:
             kraft_version=lambda: 1,
             quorum=lambda: self.quorum,
             controller_versions=lambda: self.controller,
+            repeat_lookup=lambda listener, redirect: self.repeated.append((listener, redirect)),
         )
         self.source = MemorySource()
         self.client: Client = self.source.connect()

@@ -51,6 +51,7 @@ from quorate.metadata.protocol.topics import (
     DescribeTopicPartitionsRequest,
 )
 from quorate.network.connection import FailureKind
+from quorate.server.queries.coordinators import Redirect
 from quorate.server.queries.read_scheduler import SLOW_READ_COST
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.broker.server_rig import CONFIG, QUORUM, TEXTS, inner, serving
@@ -225,6 +226,8 @@ async def test_find_coordinator_responds_and_disconnects_while_the_internal_topi
 
     assert (response if version < 4 else response.coordinators[0]).node_id == 2
     assert still_open.cancelled_caught == has_topic
+    redirect = Redirect(key_type=request.key_type, key="g", host="b2", port=9092)
+    assert rig.repeated == ([] if has_topic else [("PLAINTEXT", redirect)])
 
 
 async def test_forwarded_apis_advertise_only_versions_that_the_controller_supports() -> None:

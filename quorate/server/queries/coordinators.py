@@ -4,13 +4,16 @@ A lightweight broker is never a coordinator, but clients send this request to an
 created the internal topic, the image has its leaders. Until then the response names any broker with data. That broker
 responds that it is not the coordinator, and creates the topic when the client sends FindCoordinator to it.
 
-librdkafka repeats the lookup at any broker to which it is connected, and may never ask the named one. So the server
-closes the connection after such a response (`is_redirect`), and the client chooses a broker again.
+librdkafka repeats the lookup at any broker to which it is connected, and may never ask the named one. So after such a
+response (`redirect_of`) the server repeats the lookup there (`broker.coordinator_lookups`). It also closes the
+connection, so that the client chooses a broker again: not every listener allows the repetition.
 """
 
 from collections.abc import Mapping
 from typing import Final
 from uuid import UUID
+
+import attrs
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -74,13 +77,31 @@ def find_coordinator_response(
     )
 
 
-def is_redirect(
+@attrs.frozen(kw_only=True)
+class Redirect:
+    """A lookup that the client was allowed to make, and the broker that would create the internal topic for it."""
+
+    key_type: int
+    key: str
+    host: str
+    port: int
+
+    @property
+    def topic(self) -> str:
+        return _TOPICS[self.key_type]
+
+
+def redirect_of(
     image: MetadataImage, request: FindCoordinatorRequest, response: FindCoordinatorResponse
-) -> bool:
-    """Tells whether the response names a broker that has yet to create the internal topic."""
+) -> Redirect | None:
+    """The first key for which the response names a broker that has yet to create the internal topic, if any."""
     if image.topics.by_name(_TOPICS[request.key_type]) is not None:
-        return False
-    return bool(response.host) or any(coordinator.host for coordinator in response.coordinators)
+        return None
+    single = Coordinator(key=request.key, host=response.host, port=response.port)
+    for named in (single, *response.coordinators):
+        if named.host:
+            return Redirect(key_type=request.key_type, key=named.key, host=named.host, port=named.port)
+    return None
 
 
 def _coordinator(
