@@ -158,14 +158,7 @@ class _Broker:
         self._asked_to_stop = False
         self._leader_endpoint: Endpoint | None = None
         self._controller_versions: ApiVersionsResponse | None = None
-        publishers = Publishers(
-            {
-                "log": log_changes,
-                "lifecycle": self._lifecycle.published,
-                "forwarder": self._forwarder.published,
-            }
-        )
-        self._machine = BrokerMachine(publish=publishers.publish, leader_changed=self._leader_changed)
+        self._machine = BrokerMachine(publish=self._publishers().publish, leader_changed=self._leader_changed)
         self._parts: NodeParts = assemble(
             config.quorum,
             directory,
@@ -187,6 +180,15 @@ class _Broker:
             repeat_lookup=self._lookups.repeat,
         )
         self._listeners = make_listeners(config, certificates, self._server, lambda: self._machine.image)
+
+    def _publishers(self) -> Publishers:
+        return Publishers(
+            {
+                "log": log_changes,
+                "lifecycle": self._lifecycle.published,
+                "forwarder": self._forwarder.published,
+            }
+        )
 
     async def start(self, stop: trio.Event, nursery: trio.Nursery) -> None:
         """Starts everything but the listeners. Metrics are served already: they help when the broker cannot join."""
