@@ -20,7 +20,7 @@ from quorate.controller.mixed.scram_restriction import check_voter_authenticatio
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.records.features import default_features, format_records
+from quorate.metadata.records.features import default_features, format_records, release_name
 from quorate.network.addresses import is_wildcard
 from quorate.network.background import background_tasks
 from quorate.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format
@@ -236,6 +236,8 @@ def _log_decision(config: ControllerConfig, own: Report, decision: Format) -> No
         node=config.node_id, cluster=decision.quorum_name, directory_id=uuid_to_text(own.directory_id)
     )
     if decision.creates_quorum:
+        if config.bootstrap_voters:  # otherwise `storage format` has chosen the levels, and said this
+            log = log.bind(brokers=f"Kafka {release_name(config.first_metadata_version)} or newer")
         log.info("bootstrapped a new quorum, because all listed voters are empty")
     elif decision.initial_voters:
         log.info("joins the new quorum as an initial voter")

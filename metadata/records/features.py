@@ -223,6 +223,17 @@ def kafka_levels(newest_metadata_version: int) -> dict[str, int]:
     return previews | default_features(newest_metadata_version) | {METADATA_VERSION: newest_metadata_version}
 
 
+def oldest_kafka_release(levels: Mapping[str, int]) -> str:
+    """Returns the oldest Kafka release, such as `4.1`, that supports these levels of Kafka's features."""
+    newest_levels = {release_name(level): level for level in METADATA_VERSIONS}
+    known = kafka_levels(max(METADATA_VERSIONS))
+    return next(
+        release
+        for release, newest in newest_levels.items()
+        if all(kafka_levels(newest).get(name, 0) >= min(levels.get(name, 0), known[name]) for name in known)
+    )
+
+
 def supported_ranges() -> tuple[FeatureRange, ...]:
     """`SUPPORTED` in the form of a registration, sorted by name."""
     return tuple(

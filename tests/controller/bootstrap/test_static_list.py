@@ -68,6 +68,22 @@ def test_only_a_plain_format_permits_a_new_quorum(tmp_path, settings, options, m
     assert ("cannot start a new cluster" in ran.out) != may_create
 
 
+@pytest.mark.parametrize(
+    ("settings", "options", "release"),
+    [
+        ({}, (), "4.4"),
+        ({}, ("-r", "3.9"), "3.9"),
+        ({"quorate.bootstrap.release.version": "4.1"}, (), "4.1"),
+        ({KEY: "", SERVERS: "a:9093"}, ("--standalone", "-r", "3.9", "-f", "group.version=1"), "4.0"),
+    ],
+)
+def test_the_format_says_which_brokers_can_join(tmp_path, settings, options, release):
+    out = format_with(tmp_path, settings, *options).checked().out
+
+    assert f"Only brokers of Kafka {release} or newer can join." in out
+    assert ("--release-version 3.9" in out) == (release != "3.9")
+
+
 def test_a_plain_format_refuses_a_new_directory_beside_kafkas_data(tmp_path):
     (tmp_path / "kafka").mkdir()
     (tmp_path / "kafka/meta.properties").write_text(f"cluster.id={CLUSTER_ID}\nnode.id=1\n")

@@ -38,7 +38,9 @@ from quorate.metadata.records.features import (
     default_features,
     describe_level,
     format_records,
+    oldest_kafka_release,
     parse_metadata_version,
+    release_name,
 )
 from quorate.raft.log.directory import FormatPlan, Formatted, Quorum, format_directory
 from quorate.raft.log.layout import META_PROPERTIES
@@ -156,7 +158,9 @@ def format_storage(
     formatted = format_directory(plan, random.SystemRandom())
     if not formatted.already:
         warn_about_voters(plan.initial, node)
-    text = _formatted_text(node, plan, metadata_version, already=formatted.already)
+    text = _formatted_text(
+        node, plan, {METADATA_VERSION: metadata_version, **dict(others)}, already=formatted.already
+    )
     printer.show(_document(node, plan, formatted, metadata_version), text)
 
 
@@ -216,17 +220,21 @@ def _reject_quorum_options(*values: object) -> None:
         )
 
 
-def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *, already: bool) -> str:
+def _formatted_text(node: NodeConfig, plan: FormatPlan, levels: dict[str, int], *, already: bool) -> str:
     subject = f"{node.metadata_log_dir} for {node.ROLE} {node.node_id}"
     if already:
         return f"{subject} is already formatted; nothing was changed."
     if not plan.is_controller:
         return f"Formatted {subject}."
+    created = (
+        f"Formatted {subject} with metadata.version {describe_level(levels[METADATA_VERSION])}.",
+        *_brokers_lines(levels),
+    )
     if plan.may_create_quorum:
         return Lines.of(
-            f"Formatted {subject} with metadata.version {describe_level(metadata_version)}.",
-            "Its first start joins the quorum of the listed voters, or creates one if all of",
-            "them run and are empty.",
+            *created,
+            "The first start creates a quorum with these levels if all listed voters run and",
+            "are empty. If they have a quorum, it joins that one, with its levels.",
         )
     if plan.static_voters:
         cause = "" if node.cluster_id is None else " The configuration has cluster.id."
@@ -238,7 +246,20 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *
         )
     if plan.quorum is Quorum.NONE:
         return f"Formatted {subject}. It gets its feature levels and users from the quorum that it joins."
-    return f"Formatted {subject} with metadata.version {describe_level(metadata_version)}."
+    return Lines.of(*created)
+
+
+def _brokers_lines(levels: dict[str, int]) -> list[str]:
+    """Says which Kafka brokers can join a new quorum with these levels."""
+    release = oldest_kafka_release({**levels, KRAFT_VERSION: 1})
+    oldest = release_name(SUPPORTED[METADATA_VERSION].lowest)
+    lines = [f"Only brokers of Kafka {release} or newer can join."]
+    if release != oldest:
+        lines += [
+            "For older ones, empty the directory before its first start, and format it with",
+            f"their release, as in --release-version {oldest}. The levels cannot be lowered later.",
+        ]
+    return lines
 
 
 def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool) -> Quorum:

@@ -154,6 +154,7 @@ def _info_lines(directory: pathlib.Path, info: DirectoryInfo) -> list[str]:
         ),
         f"Quorum state   {election_text}",
         f"Voters         {', '.join(_voters(info)) or 'unknown'} (kraft.version {info.kraft_version})",
+        *(["First start    joins the voters' quorum, or creates one"] if info.meta.may_create_quorum else ()),
         f"Log            {_log_text(info)}",
         f"Snapshots      {snapshots}",
         *(f"At next start  {line}" for line in info.log.lines()[1:]),

@@ -217,7 +217,7 @@ def test_any_cluster_id_is_stored_unchanged_for_quorate_and_for_kafka(run, confi
         pytest.param("a" * 1001, "the limit is 1000", id="long"),
         ("--ignore-formatted", "check that the variable is set"),
         ("--unknown-option", "check that it is set"),
-        (f"={_CLUSTER}", "write --cluster-id ID"),
+        (f"=={_CLUSTER}", "write --cluster-id ID"),
     ],
 )
 def test_format_rejects_a_cluster_id_that_is_a_mistake(run, config, tmp_path, cluster_id, why):
