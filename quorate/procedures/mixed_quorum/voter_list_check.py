@@ -20,7 +20,7 @@ from quorate.raft.bootstrap.reports import STATIC_VOTERS_KEY
 
 async def check_voter_lists(session: Session, report: VoterReport, steps: Sequence[Step]) -> list[str]:
     """Returns a warning for each controller whose list would omit a voter after the steps."""
-    added = {step.key.id: step.endpoint for step in steps if step.endpoint is not None}
+    added = {int(step.key.id): step.endpoint for step in steps if step.endpoint is not None}
     if not added or report.is_ensemble:
         return []
     voter_ids = set(after(report, tuple(steps)))
