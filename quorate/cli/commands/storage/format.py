@@ -158,9 +158,8 @@ def format_storage(
     formatted = format_directory(plan, random.SystemRandom())
     if not formatted.already:
         warn_about_voters(plan.initial, node)
-    text = _formatted_text(
-        node, plan, {METADATA_VERSION: metadata_version, **dict(others)}, already=formatted.already
-    )
+    levels = {METADATA_VERSION: metadata_version, **dict(others)}
+    text = _formatted_text(node, plan, levels, already=formatted.already)
     printer.show(_document(node, plan, formatted, metadata_version), text)
 
 
