@@ -58,6 +58,18 @@ def test_coverage_measures_each_source_folder():
     assert sorted(measured) == sorted(PACKAGES)
 
 
+def test_the_release_installs_its_wheels_without_a_compiler_and_lists_them():
+    script = (ROOT / ".ci/release").read_text()
+    steps = [
+        r"pip\" wheel .* immutables\n",
+        r'auditwheel repair --wheel-dir "\$files"',
+        r'pip" install .*--only-binary :all: "\$files"/\*\.whl',
+        r"sha256sum .*immutables-\*",
+    ]
+
+    assert re.search(r"[\s\S]*".join(steps), script)
+
+
 def commit_release(folder, *, chart="1.2.3", changelog="1.2.3"):
     """Commits the release script and the files that name the version. Nothing could be built from them."""
     files = {

@@ -14,6 +14,7 @@ if ! buildah inspect --type image localhost/base > /dev/null 2>&1; then
   rm -rf base
   mmdebstrap --mode=root --variant=apt --dpkgopt=force-unsafe-io --include=ca-certificates,netbase,passwd bookworm base
   micromamba create -q -y --copy -p "$PWD/base/opt/python" --relocate-prefix /opt/python -c conda-forge python=3.15
+  find base/opt/python -name __pycache__ -prune -exec rm -r {} +  # as in python:3.15-slim
   ln -sf /etc/ssl/certs/ca-certificates.crt base/opt/python/ssl/cert.pem
   if [ -n "${PIP_CERT:-}" ]; then
     cp "$PIP_CERT" base/etc/pip-ca.pem

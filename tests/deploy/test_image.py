@@ -211,6 +211,10 @@ def test_the_ensemble_file_serves_one_tree_across_a_restart(image, tmp_path) -> 
         assert "ZOO_" not in site.log("zk-1")
 
 
+def test_the_standard_library_has_bytecode(image) -> None:
+    assert any(image.glob("rootfs/opt/python/lib/python3.*/asyncio/__pycache__/queues.*.pyc"))
+
+
 @in_own_namespace
 def test_a_mounted_configuration_is_formatted_by_hand_and_ignores_kafka_variables(image, tmp_path) -> None:
     service = compose_services("kafka.yaml", CLUSTER_ID=CLUSTER_ID)["controller-2"]
