@@ -5,6 +5,9 @@ dynamic   the newest snapshot and the log after it, with the batches that broker
 static    one snapshot of the image at the log's end, without voters: kraft.version 0, as controller.quorum.voters
           requires. The brokers' logs have kraft.version 1, which cannot be downgraded: they must delete their logs.
 
+A min.insync.replicas that the source lacks is one more config record. No eligible leader replicas are cleared: they
+were chosen for a topic's own value or for 1, so they have every committed message under any new value.
+
 Records that Kafka does not know are written as NoOps. The result is read again, and its image is compared.
 """
 
@@ -18,25 +21,23 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.text.wording import plural
-from quorate.controller.handlers.eligible_leaders import (
-    NO_MIN_ISR,
-    NO_MIN_ISR_RISK,
-    STORE_MIN_ISR,
-    lacks_min_isr,
-)
+from quorate.controller.handlers.context import MIN_ISR
+from quorate.controller.handlers.eligible_leaders import CLUSTER, NO_MIN_ISR, NO_MIN_ISR_RISK, lacks_min_isr
 from quorate.controller.handlers.recovery import has_counters_to_raise, holds_kafka_brokers
 from quorate.disks.metadata_logs.kraft_directory import KraftPlan, make_kraft_directory, read_kraft_directory
 from quorate.disks.metadata_logs.kraft_import import check_copy, opening_batches, replay_kraft_directory
 from quorate.disks.metadata_logs.new_directory import sealed
 from quorate.disks.metadata_logs.offline_log import LogFiles, refuse_kafka_directory
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.files import RealFiles
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.image.writer import digest, image_records
-from quorate.metadata.records import NoOpRecord, PartitionRecord, VotersRecord, features
+from quorate.metadata.isr_conditions import parse_min_isr
+from quorate.metadata.records import ConfigRecord, NoOpRecord, PartitionRecord, VotersRecord, features
 from quorate.metadata.records.batch import RecordBatch, decode_batches
 from quorate.metadata.records.features import describe_level
 from quorate.raft.core.safeguards.recovery_ids import first_epoch
@@ -65,6 +66,8 @@ class Exported:
     image: MetadataImage
     voters: VotersRecord | None
     """The voters stored in the log, or None for a static quorum."""
+    added_min_isr: str | None
+    """The cluster-wide min.insync.replicas, if the export has added it."""
 
 
 @attrs.frozen(kw_only=True)
@@ -74,6 +77,8 @@ class _ExportSource:
     meta: MetaProperties
     files: LogFiles
     image: MetadataImage
+    """It includes `added`."""
+    added: Sequence[ConfigRecord]
     snapshot_id: OffsetAndEpoch | None
     end: OffsetAndEpoch
     transaction_open: bool
@@ -93,6 +98,7 @@ def export_dynamic(
     listener: str,
     initial: Sequence[InitialVoter],
     rng: random.Random,
+    min_isr: int | None = None,
 ) -> Exported:
     """Exports a directory for a dynamic quorum (kraft.version 1).
 
@@ -101,7 +107,7 @@ def export_dynamic(
     Raises:
         Refused, StorageRefused, StorageFailed: no usable directory was created.
     """
-    source = _read_source(directory)
+    source = _read_source(directory, min_isr)
     plan = FormatPlan(
         directory=into,
         cluster_id=source.meta.cluster_id,
@@ -140,7 +146,7 @@ def export_dynamic(
 
 
 def _new_epoch_batches(source: _ExportSource, epoch: Epoch, voters: VotersRecord) -> Iterator[RecordBatch]:
-    """Yields the batches that start the new epoch, followed by a NoOp record.
+    """Yields the batches that start the new epoch, followed by the added records and a NoOp record.
 
     Kafka's metadata shell waits for the last record, and never receives it if it is in a control batch.
     """
@@ -150,7 +156,8 @@ def _new_epoch_batches(source: _ExportSource, epoch: Epoch, voters: VotersRecord
     ):
         end = batch.end_offset
         yield batch
-    yield RecordBatch.seal([NoOpRecord()], base_offset=end, epoch=epoch, append_time_ms=source.append_time_ms)
+    records = [*source.added, NoOpRecord()]
+    yield RecordBatch.seal(records, base_offset=end, epoch=epoch, append_time_ms=source.append_time_ms)
 
 
 def export_static(
@@ -160,13 +167,14 @@ def export_static(
     node_id: NodeId,
     voter_ids: Sequence[NodeId],
     rng: random.Random,
+    min_isr: int | None = None,
 ) -> Exported:
     """Exports a directory for a static quorum, which is configured with controller.quorum.voters (kraft.version 0).
 
     Raises:
         Refused, StorageRefused, StorageFailed: no usable directory was created.
     """
-    source = _read_source(directory)
+    source = _read_source(directory, min_isr)
     if node_id not in voter_ids:
         raise Refused(
             f"Node {node_id} is not one of the voters {', '.join(map(str, voter_ids))}.",
@@ -201,7 +209,7 @@ def export_static(
     return _verify_export(source, directory, into, node_id, directory_id, epoch, None)
 
 
-def _read_source(directory: pathlib.Path) -> _ExportSource:
+def _read_source(directory: pathlib.Path, min_isr: int | None) -> _ExportSource:
     refuse_kafka_directory(directory)
     meta = read_meta(_FILES, directory)
     holder = locked_by(_FILES, directory)
@@ -227,13 +235,9 @@ def _read_source(directory: pathlib.Path) -> _ExportSource:
             why="Kafka controllers would not complete it, so the brokers could lose messages",
             remedy="run the cluster on Quorate controllers until `quorate quorum check-recovery` passes",
         )
-    if lacks_min_isr(image):
-        raise Refused(
-            "Kafka controllers cannot safely lead this cluster yet.",
-            where=str(directory),
-            why=f"{NO_MIN_ISR}, so {NO_MIN_ISR_RISK}",
-            remedy=f"start the Quorate controllers again, and\n{STORE_MIN_ISR}",
-        )
+    added = _min_isr_records(directory, image, min_isr)
+    delta = MetadataDelta(image)
+    delta.replay_all(added)
     newest = next((snapshot_id for snapshot_id in reversed(files.snapshots) if snapshot_id.offset > 0), None)
     end = newest or LOG_START
     time_ms = image.provenance.append_time_ms
@@ -246,13 +250,44 @@ def _read_source(directory: pathlib.Path) -> _ExportSource:
     return _ExportSource(
         meta=meta,
         files=files,
-        image=image,
+        image=delta.apply(image.provenance),
+        added=added,
         snapshot_id=newest,
         end=end,
         transaction_open=builder.transaction_open,
         append_time_ms=time_ms,
         known_epoch=max(stored_epoch, end.epoch),
     )
+
+
+def _min_isr_records(
+    directory: pathlib.Path, image: MetadataImage, min_isr: int | None
+) -> list[ConfigRecord]:
+    """Returns the record that stores a cluster-wide min.insync.replicas, if one is given and none is stored.
+
+    Raises:
+        Refused: a value is needed, or another one is stored.
+    """
+    if min_isr is None:
+        if lacks_min_isr(image):
+            raise Refused(
+                f"The export needs the brokers' {MIN_ISR}.",
+                where=str(directory),
+                why=f"{NO_MIN_ISR}, so {NO_MIN_ISR_RISK}",
+                remedy="add --min-insync-replicas N, with the brokers' value as N in every controller's export",
+            )
+        return []
+    stored = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)
+    if stored is None:
+        return [ConfigRecord(int(ResourceType.BROKER), CLUSTER, MIN_ISR, str(min_isr))]
+    if parse_min_isr(stored) != min_isr:
+        raise Refused(
+            f"The cluster already stores {MIN_ISR}={parse_min_isr(stored)}.",
+            where=str(directory),
+            why="its eligible leader replicas depend on that value",
+            remedy="omit --min-insync-replicas, and change the value once the Kafka controllers run",
+        )
+    return []
 
 
 def epoch_start_offsets(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
@@ -289,6 +324,7 @@ def _verify_export(
         epoch=epoch,
         image=image,
         voters=voters,
+        added_min_isr=next((record.value for record in source.added), None),
     )
 
 
@@ -334,8 +370,12 @@ def lines(exported: Exported) -> list[str]:
         f"Topics        {topics.topic_count:,}, with {plural(topics.partition_count, 'partition')}",
         f"Image digest  {digest(exported.image).hex()} (read back and compared)",
         "",
-        f"Exported into {exported.directory} for controller {exported.meta.node_id} of Apache Kafka.",
     ]
+    if value := exported.added_min_isr:
+        summary.append(f"Stored {MIN_ISR}={value}. Every controller's export needs the same value.")
+    summary.append(
+        f"Exported into {exported.directory} for controller {exported.meta.node_id} of Apache Kafka."
+    )
     if exported.voters is not None:
         return [
             *summary,

@@ -19,9 +19,29 @@ from quorate.cli.terminal.output import Printer
 from quorate.disks.metadata_logs import kraft_export, kraft_import
 from quorate.disks.metadata_logs.identity import controller_endpoint
 from quorate.metadata.command_errors import WrongUsage
+from quorate.metadata.configs.java_values import MAX_INT
 from quorate.metadata.ids import NodeId
 from quorate.procedures.mixed_quorum.import_check import check_import
 from quorate.procedures.mixed_quorum.kafka_files import read_kafka_file
+
+_DynamicOption = Annotated[
+    str | None,
+    typer.Option(
+        "--dynamic",
+        metavar="ID@HOST:PORT:DIRECTORY_ID,…",
+        help="The controllers of a dynamic quorum, whose voters are in the log (kraft.version 1).",
+    ),
+]
+_MinIsrOption = Annotated[
+    int | None,
+    typer.Option(
+        "--min-insync-replicas",
+        metavar="N",
+        min=1,
+        max=MAX_INT,
+        help="The brokers' min.insync.replicas, if the cluster stores none. Use the same for every controller.",
+    ),
+]
 
 
 @offline_command
@@ -88,14 +108,7 @@ def export_kraft_storage(
     node_id: Annotated[
         int, typer.Option("--node-id", metavar="ID", min=0, help="node.id of the Apache Kafka controller.")
     ],
-    dynamic: Annotated[
-        str | None,
-        typer.Option(
-            "--dynamic",
-            metavar="ID@HOST:PORT:DIRECTORY_ID,…",
-            help="The controllers of a dynamic quorum, whose voters are in the log (kraft.version 1).",
-        ),
-    ] = None,
+    dynamic: _DynamicOption = None,
     static: Annotated[
         str | None,
         typer.Option(
@@ -107,6 +120,7 @@ def export_kraft_storage(
     listener: Annotated[
         str, typer.Option("--listener", metavar="NAME", help="The controllers' listener name, for --dynamic.")
     ] = "CONTROLLER",
+    min_isr: _MinIsrOption = None,
 ) -> None:
     """Exports a metadata directory for Apache Kafka.
 
@@ -121,11 +135,17 @@ def export_kraft_storage(
     rng, id = random.SystemRandom(), NodeId(node_id)
     if dynamic is not None:
         result = kraft_export.export_dynamic(
-            directory, into, node_id=id, listener=listener, initial=initial_voters(dynamic), rng=rng
+            directory,
+            into,
+            node_id=id,
+            listener=listener,
+            initial=initial_voters(dynamic),
+            rng=rng,
+            min_isr=min_isr,
         )
     else:
         result = kraft_export.export_static(
-            directory, into, node_id=id, voter_ids=_ids(static or ""), rng=rng
+            directory, into, node_id=id, voter_ids=_ids(static or ""), rng=rng, min_isr=min_isr
         )
     printer.show(kraft_export.document(result), *kraft_export.lines(result))
 
