@@ -51,6 +51,7 @@ data:
     "listener.security.protocol.map" = "CONTROLLER:PLAINTEXT"
     "listeners" = "CONTROLLER://:9093"
     "metadata.log.dir" = "/var/lib/quorate/controller"
+    "min.insync.replicas" = 2
     "process.roles" = "controller"
     "quorate.log.format" = "json"
 metadata:
@@ -117,7 +118,7 @@ spec:
         app.kubernetes.io/name: quorate
         quorate/node-of: quorate
       annotations:
-        checksum/config: "658f5e2fa95d53e76fe050bd1ff23866e6b0043ab609a7ea40a4982150313fc6"
+        checksum/config: "28544bde5cba638bb0eaa3bafa2571513cbcd26b66fb2b6fe6c58be8f6306faf"
     spec:
       # Long enough for a leader to hand over and shut down.
       terminationGracePeriodSeconds: 45

@@ -167,6 +167,13 @@ def test_a_configured_cluster_id_bootstraps_only_on_request() -> None:
     assert by_default["QUORATE_CLUSTER_ID"] == on_request["QUORATE_BOOTSTRAP_CLUSTER_ID"] == CLUSTER_ID
 
 
+@pytest.mark.parametrize(("settings", "value"), [({}, 2), ({"min.insync.replicas": 1}, 1)])
+def test_controllers_get_a_min_isr_that_settings_override(settings: dict[str, int], value: int) -> None:
+    file = objects(settings=settings)["ConfigMap"]["data"]["controller.toml"]
+
+    assert tomllib.loads(file)["min.insync.replicas"] == value
+
+
 def test_settings_reach_the_file_and_its_checksum() -> None:
     settings = {"controller.quorum.auto.join.enable": False, "super.users": 'User:"a\\b"', "large": 2**40}
     items = objects(settings=settings)

@@ -3,6 +3,7 @@
 import json
 import pathlib
 import re
+import shlex
 import shutil
 import string
 import subprocess
@@ -113,6 +114,30 @@ def test_a_pods_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib
         "controller": config.listeners[0].port,
         "metrics": config.metrics_listener.port,
     }
+
+
+def test_every_shipped_quorum_of_three_stores_a_min_isr_of_two(tmp_path: pathlib.Path) -> None:
+    manifest = tmp_path / "controller.toml"
+    manifest.write_text(CONTROLLERS.config[manifest.name])
+    configs = [ControllerConfig.load(manifest, pod_variables(CONTROLLERS, 0))[0]]
+    configs += [ControllerConfig.load(DEPLOY.parent / f"controller-{id}.toml", {})[0] for id in (1, 2, 3)]
+    services = yaml.safe_load((DEPLOY / "compose/kafka.yaml").read_text())["services"]
+
+    assert [config.static.get("min.insync.replicas") for config in configs] == ["2"] * 4
+    for id in (1, 2, 3):
+        assert services[f"controller-{id}"]["environment"]["KAFKA_MIN_INSYNC_REPLICAS"] == 2
+
+
+def test_the_image_compiles_the_standard_library(tmp_path: pathlib.Path) -> None:
+    """The last RUN is in the final stage. Here it gets a standard library of one module."""
+    (tmp_path / "module.py").touch()
+    program, option, code = shlex.split(instruction("RUN"))
+    redirect = f"import sysconfig; sysconfig.get_path = {{'stdlib': {str(tmp_path)!r}}}.get"
+
+    subprocess.run([sys.executable, "-E", option, f"{redirect}; {code}"], check=True)
+
+    assert program == "python"
+    assert [file.suffix for file in (tmp_path / "__pycache__").iterdir()] == [".pyc"]
 
 
 def test_a_members_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib.Path) -> None:

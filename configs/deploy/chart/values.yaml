@@ -65,7 +65,8 @@ tls:
   truststoreKey: ca.crt
 
 # More settings for controller.toml or zoo.cfg, such as `num.partitions: 3`, or --set 'settings.num\.partitions=3'.
-# They are stored in a ConfigMap, so pass secrets in extraEnv or extraVolumes.
+# Controllers have `min.insync.replicas: 2` by default. A new cluster stores it, which overrides the brokers' values.
+# The settings are stored in a ConfigMap, so pass secrets in extraEnv or extraVolumes.
 settings: {}
 # More settings for /etc/quorate/client.properties, which the backup job and `kubectl exec` commands use.
 clientSettings: {}

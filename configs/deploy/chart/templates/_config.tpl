@@ -48,6 +48,7 @@ controller.toml: |
   "controller.listener.names" "CONTROLLER"
   "listener.security.protocol.map" "CONTROLLER:PLAINTEXT"
   "controller.quorum.auto.join.enable" true
+  "min.insync.replicas" 2
   "quorate.log.format" "json" }}
 {{- if $tls.secretName }}
 {{- $settings = mergeOverwrite $settings (dict
