@@ -110,12 +110,13 @@ async def check_lost_quorum(cluster, addresses):
 
 @pytest.mark.slow
 async def test_health_of_quorate_controllers(tmp_path):
-    layout = Layout(controller_kind=Kind.QUORATE, lightweight_ids=(101, 102))
+    without_elr = ("--feature", "eligible.leader.replicas.version=0")  # it would need a stored value
+    layout = Layout(controller_kind=Kind.QUORATE, lightweight_ids=(101, 102), format_options=without_elr)
     async with _StrictBrokers(tmp_path, layout) as cluster:
         await cluster.start()
         addresses = [cluster.nodes[101].place.advertised, cluster.bootstrap_controllers]
         await check_healthy(cluster, addresses)
-        await check_damage(cluster, addresses, under_replicated=6)  # an ISR can be empty
+        await check_damage(cluster, addresses, under_replicated=5)
         ran = await run("topics describe --under-min-isr-partitions --json", addresses[1])
         assert [topic["name"] for topic in json.loads(ran.out)["topics"]] == ["alone", "inherits"]
         leader = await cluster.leader()

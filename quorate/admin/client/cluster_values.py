@@ -83,6 +83,7 @@ class Fact(enum.StrEnum):
     MOVES = "moves"
     DISKS = "disks"
     USERS = "users"
+    CONFIGS = "configs"
 
 
 @attrs.frozen(order=True)

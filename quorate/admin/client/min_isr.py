@@ -161,8 +161,14 @@ async def read_cluster_wide(session: Session) -> str | None:
     return (described(await session.write(node_configs_request("", MIN_ISR))) or {}).get(MIN_ISR)
 
 
+def deciding_brokers(listing: BrokerList) -> dict[int, Address]:
+    """Returns the brokers whose default counts. Lightweight brokers count only if there is no other."""
+    with_data = {id: broker for id, broker in listing.by_id.items() if broker.kind != "lightweight"}
+    return {id: Address(broker.host, broker.port) for id, broker in (with_data or listing.by_id).items()}
+
+
 async def read_common_default(session: Session) -> int:
-    """Returns the default that all registered brokers have. Lightweight brokers count only if there is no other.
+    """Returns the default that all `deciding_brokers` have.
 
     Raises:
         Refused: the brokers differ, or cannot be asked.
@@ -173,8 +179,7 @@ async def read_common_default(session: Session) -> int:
         raise _no_common_default(
             f"this server does not list the brokers: {error}", "name a broker with --bootstrap"
         ) from error
-    with_data = {id: broker for id, broker in listing.by_id.items() if broker.kind != "lightweight"}
-    addresses = {id: Address(broker.host, broker.port) for id, broker in (with_data or listing.by_id).items()}
+    addresses = deciding_brokers(listing)
     if not addresses:
         raise _no_common_default("no broker is registered", "start the brokers")
     values = await _ask(session, addresses)
@@ -185,12 +190,16 @@ async def read_common_default(session: Session) -> int:
         )
     common, *others = set(values.values())
     if others:
-        groups = [
-            f"{value} at {node_names('broker', (id for id in addresses if values[id] == value))}"
-            for value in sorted({common, *others})
-        ]
-        raise _no_common_default(f"it is {'; '.join(groups)}", "give all brokers the same value")
+        raise _no_common_default(f"it is {values_by_broker(values)}", "give all brokers the same value")
     return common
+
+
+def values_by_broker(values: Mapping[int, int]) -> str:
+    """Lists each value with its brokers, as in "1 at broker 3; 2 at brokers 1, 2"."""
+    return "; ".join(
+        f"{value} at {node_names('broker', (id for id in values if values[id] == value))}"
+        for value in sorted(set(values.values()))
+    )
 
 
 def _no_common_default(why: str, remedy: str) -> Refused:

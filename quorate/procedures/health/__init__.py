@@ -7,4 +7,5 @@
     is a broker back?   broker_wait    wait_rules
 
 `lost_users` compares the brokers' SCRAM users with the cluster's, for the first and the last question.
+`unstored_min_isr` finds a min.insync.replicas that the controller does not know, for the first.
 """

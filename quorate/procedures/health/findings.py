@@ -10,6 +10,7 @@ from quorate.admin.client.replication import Replication
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.procedures.health.causes import Diagnosis
 from quorate.procedures.health.topic_health import Condition, TopicHealth
+from quorate.procedures.health.unstored_min_isr import UnstoredMinIsr
 from quorate.procedures.replicas.waits import Wait
 
 
@@ -52,6 +53,7 @@ class Survey:
     """Whether stopping the one leader that its followers cannot reach would restore writes by clean elections."""
     lost_users: set[tuple[int, str]] = attrs.Factory(set)
     """Each broker that lacks a SCRAM user, with that user."""
+    unstored_min_isr: UnstoredMinIsr | None = None
     warnings: list[str] = attrs.Factory(list)
     """The warnings besides the quorum's."""
     is_from_log: bool = False

@@ -66,7 +66,16 @@ def problems_of(survey: Survey) -> list[Problem]:
     if survey.lost_users:
         text = lost_users.lost_text(survey.lost_users)
         problems.append(Problem("users", text, ("users", "list"), lost_users.REMEDY))
-    return problems
+    return [*problems, *_min_isr_problem(survey)]
+
+
+def _min_isr_problem(survey: Survey) -> Iterator[Problem]:
+    if (unstored := survey.unstored_min_isr) and unstored.is_problem:
+        totals = None if Fact.PARTITIONS in survey.unchecked else survey.totals
+        remedy = unstored.remedy(may_be_offline=totals is None or totals.counts[Condition.LEADERLESS] > 0)
+        highest = max(sorted(unstored.by_broker), key=unstored.by_broker.__getitem__)
+        command = ("configs", "describe", "--broker", str(highest), "--all")
+        yield Problem(Fact.CONFIGS, unstored.text, command, remedy, unstored.details)
 
 
 def _quorum_problem(survey: Survey) -> Iterator[Problem]:

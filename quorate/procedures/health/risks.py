@@ -1,5 +1,6 @@
 """Finds what harms no partition yet: SCRAM users that a broker has lost, a forgotten throttle, and eligible leader
-replicas that are off. What this principal may not read is left out.
+replicas that are off or lack the brokers' min.insync.replicas. Users and throttles that this principal may not read
+are left out.
 """
 
 from collections import defaultdict
@@ -8,15 +9,18 @@ from typing import Final
 
 from quorate.admin.client.cluster_values import Fact
 from quorate.admin.client.configs import node_configs_request
+from quorate.admin.client.min_isr import MIN_ISR, deciding_brokers
 from quorate.admin.client.node_state import serving_addresses
 from quorate.admin.client.quorum_health import Implementation
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.text.wording import node_names
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.configs import DescribeConfigsResponse
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION, parse_metadata_version
+from quorate.network.addresses import Address
 from quorate.network.failures import Failure
 from quorate.procedures.health.findings import Survey
 from quorate.procedures.health.lost_users import (
@@ -25,6 +29,7 @@ from quorate.procedures.health.lost_users import (
     rejected_user,
     voter_addresses,
 )
+from quorate.procedures.health.unstored_min_isr import UnstoredMinIsr
 from quorate.procedures.replicas.throttle import RATES, dynamic_rates
 
 _ELR_SUPPORT: Final = {ELR_VERSION: 1, METADATA_VERSION: parse_metadata_version("4.1")}
@@ -55,11 +60,30 @@ async def add_risks(reader: ClusterReader, survey: Survey) -> None:
     if survey.moves == 0:
         responses = await session.call_each(brokers, lambda id: node_configs_request(id, *RATES))
         survey.warnings += _throttle_warnings(responses)
-    if len(brokers) == len(survey.diagnosis.probes):
-        nodes = {**voter_addresses(survey.quorum, *Implementation), **brokers}
-        versions = await session.call_each(nodes, lambda _: API_VERSIONS)
-        if all(map(_could_enable_elr, versions.values())):
-            survey.warnings.append(_ELR_OFF)
+    has_all_brokers = len(brokers) == len(survey.diagnosis.probes)
+    nodes = {**voter_addresses(survey.quorum, *Implementation), **brokers} if has_all_brokers else brokers
+    versions = await session.call_each(nodes, lambda _: API_VERSIONS)
+    if has_all_brokers and all(map(_could_enable_elr, versions.values())):
+        survey.warnings.append(_ELR_OFF)
+    levels = [_finalized(response) for response in versions.values() if not isinstance(response, Failure)]
+    if any(finalized.get(ELR_VERSION) for finalized in levels):
+        await _add_min_isr(reader, survey, brokers)
+    elif not levels:
+        survey.unchecked[Fact.CONFIGS] = "no broker reported whether eligible leader replicas are on"
+
+
+async def _add_min_isr(reader: ClusterReader, survey: Survey, serving: Mapping[int, Address]) -> None:
+    """Asks the brokers for their min.insync.replicas, and notes those that respond but do not report it."""
+    try:
+        brokers = frozenset(deciding_brokers(await reader.brokers()))
+    except ExplainedError:  # the survey has noted that
+        brokers = frozenset(serving)
+    responses = await reader.session.call_each(serving, lambda id: node_configs_request(id, MIN_ISR))
+    unstored = survey.unstored_min_isr = UnstoredMinIsr.of(responses, brokers)
+    if unstored and (silent := unstored.unknown & serving.keys()):
+        survey.unchecked[Fact.CONFIGS] = (
+            f"{node_names('broker', silent)} did not report {MIN_ISR}, which needs DESCRIBE_CONFIGS on the cluster"
+        )
 
 
 def _throttle_warnings(responses: Mapping[int, DescribeConfigsResponse | Failure]) -> Iterator[str]:
@@ -78,10 +102,14 @@ def _throttle_warnings(responses: Mapping[int, DescribeConfigsResponse | Failure
         )
 
 
+def _finalized(response: ApiVersionsResponse) -> dict[str, int]:
+    return {feature.name: feature.max_version_level for feature in response.finalized_features}
+
+
 def _could_enable_elr(response: ApiVersionsResponse | Failure) -> bool:
     if isinstance(response, Failure):
         return False
     supported = {feature.name: feature.max_version for feature in response.supported_features}
-    finalized = {feature.name: feature.max_version_level for feature in response.finalized_features}
+    finalized = _finalized(response)
     is_supported = all(supported.get(name, 0) >= level for name, level in _ELR_SUPPORT.items())
     return is_supported and METADATA_VERSION in finalized and not finalized.get(ELR_VERSION)

@@ -10,6 +10,7 @@ from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.reader import ClusterReader
 from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.credentials import (
     CredentialInfo,
     DescribeUserScramCredentialsRequest,
@@ -80,7 +81,7 @@ async def test_without_the_metadata_the_brokers_are_compared(autojump_clock, res
     async def call_each(nodes, request_for):
         if isinstance(request_for(1), DescribeUserScramCredentialsRequest):
             return {1: _users("a", "b"), 2: remaining.pop(0)}
-        return dict.fromkeys(nodes, _SILENT)
+        return dict.fromkeys(nodes, ApiVersionsResponse())
 
     remaining = [*responses]
     probe = BrokerProbe(False, NodeState.RESPONDS, Address("localhost", 1))
