@@ -71,7 +71,8 @@ ISSUER: Final = "ssl.keystore"
 """The pseudo-key for the certificate issuer of an inbound-only listener. Its value is unknown until a command has
 read the keystore.
 """
-JAVA_TLS: Final = ("ssl.cipher.suites", "ssl.provider")
+CIPHER_SUITES: Final = "ssl.cipher.suites"
+TLS_PROVIDER: Final = "ssl.provider"
 TLS_ENGINE: Final = "ssl.engine.factory.class"
 REAUTHENTICATION: Final = "connections.max.reauth.ms"
 FAILURE_DELAY: Final = "connection.failed.authentication.delay.ms"
@@ -311,7 +312,7 @@ def in_effect(texts: Texts, *, is_kafka: bool) -> Texts:
     if is_kafka:
         applied = {key: text for key, text in _dynamic(texts).items() if is_applied_by_kafka_alone(key)}
         return {key: text for key, text in (file | applied).items() if not key.startswith("quorate.")}
-    used = {key: text for key, text in file.items() if base_name(key) not in (*JAVA_TLS, QUOTA_CALLBACK)}
+    used = {key: text for key, text in file.items() if base_name(key) not in (TLS_PROVIDER, QUOTA_CALLBACK)}
     return used | {key: file.get(own, _own_default(key)) for key, own in OWN_LIMITS.items()}
 
 
@@ -349,7 +350,8 @@ def _listener(name: str, texts: Texts, *, is_kafka: bool, connects: bool) -> Lis
         values |= {key: _first(texts, key, prefix) for key in LISTENER_LIMITS if prefix + key in texts}
     if protocol in TLS_PROTOCOLS:
         values |= {
-            key: _first(texts, key, prefix, "") for key in (CLIENT_AUTH, TLS_VERSIONS, TLS_ENGINE, *JAVA_TLS)
+            key: _first(texts, key, prefix, "")
+            for key in (CLIENT_AUTH, TLS_VERSIONS, TLS_ENGINE, CIPHER_SUITES, TLS_PROVIDER)
         }
         if is_kafka and protocol is SecurityProtocol.SASL_SSL:
             values[CLIENT_AUTH] = _first(texts, CLIENT_AUTH, prefix)
@@ -413,7 +415,7 @@ def _canonical(key: str, text: str | None) -> str | None:
     text = text.strip()
     if key == SUPER_USERS:
         return ";".join(sorted(members(text, ";")))
-    if key in (MECHANISMS, ADDRESS_OVERRIDES):
+    if key in (MECHANISMS, ADDRESS_OVERRIDES, CIPHER_SUITES):
         return ",".join(sorted(members(text.replace(" ", ""), ",")))
     if key == TLS_VERSIONS:
         return ",".join([version for version in _TLS_IN_USE if version in members(text, ",")] or _TLS_IN_USE)

@@ -44,6 +44,11 @@ def _has_further_member(new: str, old: str) -> bool:
     return not keys.members(new, ",") <= keys.members(old, ",")
 
 
+def _has_further_suite(new: str, old: str) -> bool:
+    """Whether the new list allows more. An empty one is no restriction."""
+    return bool(old) and (not new or _has_further_member(new, old))
+
+
 def has_further_user(new: str, old: str) -> bool:
     return not keys.members(new, ";") <= keys.members(old, ";")
 
@@ -70,9 +75,6 @@ class Rule(NamedTuple):
 _ONLY_ONE_ADMITS: Final = Rule("a node or a client could be admitted by only one of them", _always, ADMISSION)
 _LIMIT: Final = Rule("it limits the load that clients can put on the controller", _is_higher)
 _TOKEN_LIFE: Final = Rule("it limits how long a delegation token is valid", _is_higher)
-_OF_JAVA: Final = Rule(
-    "OpenSSL decides this for Quorate", _always, remedy="set the same in OpenSSL's system-wide policy"
-)
 _OTHER: Final = Rule("the active controller decides by its own value")
 _RULES: Final[Mapping[str, Rule]] = {
     keys.AUTHORIZER: Rule(DEPENDS_ON_LEADER, _always, "authorizer", allows_more=lambda _new, old: bool(old)),
@@ -129,7 +131,14 @@ _RULES: Final[Mapping[str, Rule]] = {
     keys.HOST_CHECK: Rule("without it, any trusted certificate can pose as a voter's", _is_missing),
     keys.REAUTHENTICATION: Rule("it ends the sessions of users who have lost their credentials", _is_higher),
     keys.FAILURE_DELAY: Rule("it slows down the guessing of passwords", _is_lower),
-    **dict.fromkeys(keys.JAVA_TLS, _OF_JAVA),
+    keys.CIPHER_SUITES: Rule(
+        "one of them would negotiate a cipher suite that the other refuses",
+        _always,
+        allows_more=_has_further_suite,
+    ),
+    keys.TLS_PROVIDER: Rule(
+        "OpenSSL decides this for Quorate", _always, remedy="set the same in OpenSSL's system-wide policy"
+    ),
     keys.CREATION_RATE: _LIMIT._replace(
         remedy="set it without a prefix: Quorate has one limit for all listeners"
     ),

@@ -61,6 +61,7 @@ def explain_handshake(error: BaseException) -> str:
     return _REASONS.get(cause.reason or "", (cause.reason or "TLS failed").replace("_", " ").lower())
 
 
+_NO_VERSION: Final = "the two sides have no TLS version in common (ssl.enabled.protocols, ssl.cipher.suites)"
 _EOF_REASON: Final = "UNEXPECTED_EOF_WHILE_READING"
 _REASONS: Final = {
     "WRONG_VERSION_NUMBER": "the other side does not speak TLS",
@@ -75,8 +76,9 @@ _REASONS: Final = {
     "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the other side reports that our certificate has expired",
     "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "the other side does not trust our certificate",
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the other side requires a client certificate (ssl.keystore.location)",
-    "SSLV3_ALERT_HANDSHAKE_FAILURE": "the other side refused the handshake; it may require a client certificate",
-    "NO_SHARED_CIPHER": "the two sides have no cipher in common",
-    "TLSV1_ALERT_PROTOCOL_VERSION": "the two sides have no TLS version in common (ssl.enabled.protocols)",
-    "UNSUPPORTED_PROTOCOL": "the two sides have no TLS version in common (ssl.enabled.protocols)",
+    "SSLV3_ALERT_HANDSHAKE_FAILURE": "the other side refused the handshake; it may require a client certificate "
+    "or other cipher suites",
+    "NO_SHARED_CIPHER": "the two sides have no cipher in common (ssl.cipher.suites)",
+    "TLSV1_ALERT_PROTOCOL_VERSION": _NO_VERSION,
+    "UNSUPPORTED_PROTOCOL": _NO_VERSION,
 }

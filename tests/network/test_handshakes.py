@@ -35,7 +35,7 @@ def test_tls_alert_is_explained_and_is_not_a_plain_close() -> None:
     error = _failed(ssl.SSLError, "NO_SHARED_CIPHER")
 
     assert not closed_without_alert(error)
-    assert explain_handshake(error) == "the two sides have no cipher in common"
+    assert explain_handshake(error) == "the two sides have no cipher in common (ssl.cipher.suites)"
 
 
 def test_a_reset_during_sasl_is_not_blamed_on_tls() -> None:

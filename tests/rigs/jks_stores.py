@@ -5,7 +5,7 @@ import os
 import struct
 
 from asn1crypto import core
-from cryptography import x509
+from asn1crypto.pem import unarmor
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
@@ -16,13 +16,13 @@ def jks(entries: dict[str, str], password: str = "sesame", key_password: str | N
     """`entries` has a PEM text for each alias: a trusted certificate, or a chain with its key."""
     body = struct.pack(">III", 0xFEEDFEED, 2, len(entries))
     for alias, pem in entries.items():
-        chain = x509.load_pem_x509_certificates(pem.encode())
+        chain = [der for label, _, der in unarmor(pem.encode(), multiple=True) if label == "CERTIFICATE"]
         has_key = "PRIVATE KEY" in pem
         body += struct.pack(">I", 1 if has_key else 2) + _sized(alias.encode(), 2) + bytes(8)
         if has_key:
             body += _sized(_encrypted(pem, key_password or password), 4) + struct.pack(">I", len(chain))
         for certificate in chain:
-            body += _sized(b"X.509", 2) + _sized(certificate.public_bytes(Encoding.DER), 4)
+            body += _sized(b"X.509", 2) + _sized(certificate, 4)
     return body + _sha1(password, b"Mighty Aphrodite" + body)
 
 

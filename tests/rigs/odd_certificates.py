@@ -99,12 +99,17 @@ class Plan:
     key: str = "P-256"
     hash: str = "sha256"
     version: int = 3
+    serial: int | None = None
+    like_java_11: bool = False
+    """Whether the signature algorithm of EC and DSA has a NULL as its parameters."""
 
     def signed(self, issuer=None, key=None):
         """`issuer` None: by itself."""
         key = key or KEYS[self.key]()
         signer = key if issuer is None else issuer.private_key
         algorithm, sign = _signing(signer, self.hash)
+        if self.like_java_11:
+            algorithm = der(0x30, algorithm[2:], der(0x05))
         times = (datetime.datetime.fromtimestamp(NOW + day * DAY, datetime.UTC) for day in self.days)
         extensions = [
             der(0x30, oid(kind), der(0x01, b"\xff") if value[0] else b"", der(0x04, value[1]))
@@ -114,7 +119,7 @@ class Plan:
         body = der(
             0x30,
             der(0xA0, der(0x02, b"\2")) if self.version == 3 else b"",
-            der(0x02, b"\1", os.urandom(8)),
+            der(0x02, b"\1", os.urandom(8)) if self.serial is None else core.Integer(self.serial).dump(),
             algorithm,
             self.subject if issuer is None else issuer.subject,
             der(0x30, *(der(0x17, f"{moment:%y%m%d%H%M%SZ}".encode()) for moment in times)),

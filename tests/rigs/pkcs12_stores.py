@@ -4,7 +4,7 @@ import hashlib
 import hmac
 import os
 
-from asn1crypto import keys, pkcs12, x509
+from asn1crypto import keys, pem, pkcs12, x509
 from cryptography.hazmat.decrepit.ciphers.algorithms import RC2, TripleDES
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.padding import PKCS7
@@ -27,7 +27,7 @@ def _attributes(alias, key_id, trusted=False):
 
 
 def certificate_bag(issued, alias=None, key_id=None, *, trusted=False):
-    certificate = x509.Certificate.load(issued.certificate.public_bytes(Encoding.DER))
+    certificate = x509.Certificate.load(pem.unarmor(issued.pem.encode())[2])
     value = pkcs12.CertBag({"cert_id": "x509", "cert_value": certificate})
     return {"bag_id": "cert_bag", "bag_value": value, "bag_attributes": _attributes(alias, key_id, trusted)}
 

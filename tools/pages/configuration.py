@@ -73,7 +73,7 @@ A node refuses to start if its configuration has errors. All errors are reported
 | `super.users=User:a,User:b` | `User:a;User:b`, because names may have commas |
 | `cluster.id` of another cluster than the directory's | the right id, or none |
 | a misspelt security key or `quorate.` key | the key that the error proposes |
-| `ssl.cipher.suites`, or your own Java class for TLS, SASL or principals | nothing: it is not supported |
+| your own Java class for TLS, SASL or principals | nothing: it is not supported |
 
 Passwords, `sasl.jaas.config`, `sasl.kerberos.*`, `broker.rack` and `ssl.principal.mapping.rules` are taken
 literally, with every `#` and
@@ -312,6 +312,7 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     "sasl.server.max.receive.size": "Maximum request size until a client has authenticated.",
     "security.inter.broker.protocol": "Selects the inter-broker listener by its protocol.",
     "socket.listen.backlog.size": "Connections that wait to be accepted.",
+    "ssl.cipher.suites": "Java's names of the enabled [cipher suites](security-reference.md#cipher-suites).",
     "ssl.client.auth": "Whether clients must, may or need not have a certificate.",
     "ssl.enabled.protocols": "Versions of TLS that are enabled. Those before 1.2 are ignored.",
     "ssl.endpoint.identification.algorithm": "An empty value disables server hostname verification.",

@@ -1,33 +1,29 @@
 """Parses X.509 certificates, and finds the problems that their own fields show: dates, usage and chain (pure).
 
-Signatures and constraints are left to OpenSSL, in `tls_checks`.
+Signatures and constraints are left to OpenSSL, in `tls_checks`. No other field is judged, so that a certificate which
+Java and OpenSSL accept has its dates and usages checked too.
 """
 
+import base64
 import datetime
 import enum
 import re
-import warnings
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 import attrs
-from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
-from cryptography.x509.oid import ExtendedKeyUsageOID
+from asn1crypto.core import GeneralizedTime, UTCTime
 
-_BLOCK: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
-_PURPOSES: Final = {
-    "serverAuth": ExtendedKeyUsageOID.SERVER_AUTH,
-    "clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH,
-}
+from quorate.network.security import der
+from quorate.network.security.distinguished_names import readable_name
+from quorate.network.security.store_formats import Block
+
+_BLOCK: Final = re.compile(rb"-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----([^-]*)-----END \1-----")
+_PURPOSES: Final = {"serverAuth": "1.3.6.1.5.5.7.3.1", "clientAuth": "1.3.6.1.5.5.7.3.2"}
+_KEY_ID, _KEY_USAGE, _ISSUER_KEY_ID, _EXTENDED_USAGE = "2.5.29.14", "2.5.29.15", "2.5.29.35", "2.5.29.37"
+_KEY_ID_TAG: Final = 0x80
+_UTC_TIME_TAG: Final = 0x17
 _MAX_PATH: Final = 16
-_UNREADABLE: Final = (
-    ValueError,
-    TypeError,
-    x509.InvalidVersion,
-    x509.DuplicateExtension,
-    x509.UnsupportedGeneralNameType,
-)
 
 
 class FaultKind(enum.Enum):
@@ -64,6 +60,8 @@ class Certificate:
     pem: str = attrs.field(repr=False)
     subject: str
     issuer: str
+    public_key: bytes = attrs.field(repr=False)
+    """The key with its algorithm, in DER."""
     key_id: bytes | None
     issuer_key_id: bytes | None
     not_before_s: float
@@ -86,42 +84,58 @@ class Certificate:
 
 def parse_certificates(pem: bytes) -> list[Certificate | None]:
     """The certificates of a store, in order. None stands for one that is malformed; OpenSSL may still accept it."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # some public authorities have negative serial numbers
-        return [_parse(block) for block in _BLOCK.findall(pem)]
+    return [_parse(body) for _label, body in _BLOCK.findall(pem)]
 
 
-def _parse(block: bytes) -> Certificate | None:
+def _parse(body: bytes) -> Certificate | None:
     try:
-        parsed = x509.load_pem_x509_certificate(block)
-        key_id = _extension(parsed, x509.SubjectKeyIdentifier)
-        issuer_key_id = _extension(parsed, x509.AuthorityKeyIdentifier)
-        usage = _extension(parsed, x509.KeyUsage)
-        extended = _extension(parsed, x509.ExtendedKeyUsage)
+        whole, *_trust_settings = der.elements(base64.b64decode(body))
+        _serial, _algorithm, issuer, validity, subject, key, *rest = der.certificate_fields(whole.encoded)
+        not_before, not_after = der.elements(validity.content)
+        values = {extension.identifier: extension.value for extension in der.extensions_in(rest)}
         return Certificate(
-            pem=parsed.public_bytes(Encoding.PEM).decode(),
-            subject=parsed.subject.rfc4514_string(),
-            issuer=parsed.issuer.rfc4514_string(),
-            key_id=None if key_id is None else key_id.digest,
-            issuer_key_id=None if issuer_key_id is None else issuer_key_id.key_identifier,
-            not_before_s=parsed.not_valid_before_utc.timestamp(),
-            not_after_s=parsed.not_valid_after_utc.timestamp(),
-            may_sign=usage is None or usage.digital_signature,
-            purposes=None
-            if extended is None
-            else frozenset(name for name, oid in _PURPOSES.items() if oid in extended),
+            pem=Block("CERTIFICATE", whole.encoded).pem.decode(),
+            subject=readable_name(subject),
+            issuer=readable_name(issuer),
+            public_key=key.encoded,
+            key_id=_extension(values.get(_KEY_ID), _content),
+            issuer_key_id=_extension(values.get(_ISSUER_KEY_ID), _issuer_key_id),
+            not_before_s=_seconds(not_before),
+            not_after_s=_seconds(not_after),
+            may_sign=_extension(values.get(_KEY_USAGE), der.allows_signing) is not False,
+            purposes=_extension(values.get(_EXTENDED_USAGE), _purposes),
         )
-    except _UNREADABLE:
+    except ValueError, OverflowError:
         return None
 
 
-def _extension[Extension: x509.ExtensionType](
-    certificate: x509.Certificate, kind: type[Extension]
-) -> Extension | None:
+def _extension[Value](value: bytes | None, read: Callable[[bytes], Value]) -> Value | None:
+    """Reads the value of an extension. A malformed one counts as missing: the handshake decides about it."""
     try:
-        return certificate.extensions.get_extension_for_class(kind).value
-    except x509.ExtensionNotFound:
+        return None if value is None else read(value)
+    except ValueError:
         return None
+
+
+def _content(value: bytes) -> bytes:
+    (element,) = der.elements(value)
+    return element.content
+
+
+def _issuer_key_id(value: bytes) -> bytes | None:
+    return next((part.content for part in der.elements(_content(value)) if part.tag == _KEY_ID_TAG), None)
+
+
+def _purposes(value: bytes) -> frozenset[str]:
+    listed = {der.dotted(purpose.content) for purpose in der.elements(_content(value))}
+    return frozenset(name for name, identifier in _PURPOSES.items() if identifier in listed)
+
+
+def _seconds(time: der.Element) -> float:
+    moment = (UTCTime if time.tag == _UTC_TIME_TAG else GeneralizedTime).load(time.encoded).native
+    if not isinstance(moment, datetime.datetime) or moment.tzinfo is None:
+        raise ValueError("a date has the year 0, or no time zone")
+    return moment.astimezone(datetime.UTC).timestamp()
 
 
 def certification_path(

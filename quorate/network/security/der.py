@@ -1,11 +1,15 @@
-"""A minimal ASN.1 DER reader that splits a certificate into its fields and formats object identifiers, so that a
-TLS handshake need not import an X.509 library (pure).
+"""A minimal ASN.1 DER reader that splits a certificate into its fields and formats object identifiers (pure).
+
+It judges no field that its caller does not read. `cryptography` rejects whole certificates that Java and OpenSSL
+accept, such as the EC certificates of Java 11's keytool. A TLS handshake also need not import an X.509 library.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 _VERSION_TAG: Final = 0xA0
+_EXTENSIONS_TAG: Final = 0xA3
+_DIGITAL_SIGNATURE: Final = 0x80
 _MAX_IDENTIFIER_BYTES: Final = 4096
 """Java's limit. The time to decode a number grows with the square of its length."""
 
@@ -18,6 +22,14 @@ class Element(NamedTuple):
     encoded: bytes
 
 
+class Extension(NamedTuple):
+    """An extension of a certificate, with its value in DER."""
+
+    identifier: str
+    is_critical: bool
+    value: bytes
+
+
 def certificate_fields(certificate: bytes) -> list[Element]:
     """The signed fields, from the serial number on.
 
@@ -27,6 +39,23 @@ def certificate_fields(certificate: bytes) -> list[Element]:
     (whole,) = elements(certificate)
     signed, *_ = elements(whole.content)
     return [field for field in elements(signed.content) if field.tag != _VERSION_TAG]
+
+
+def extensions_in(fields: Sequence[Element]) -> Iterator[Extension]:
+    """Yields the extensions among the fields of a certificate. Raises ValueError if their list is malformed."""
+    for field in fields:
+        for sequence in elements(field.content) if field.tag == _EXTENSIONS_TAG else ():
+            for extension in elements(sequence.content):
+                identifier, *flags, value = elements(extension.content)
+                yield Extension(
+                    dotted(identifier.content), any(any(flag.content) for flag in flags), value.content
+                )
+
+
+def allows_signing(key_usage: bytes) -> bool:
+    """Whether the value of a key usage extension has digitalSignature. Raises ValueError if it is malformed."""
+    (bits,) = elements(key_usage)
+    return bool(int.from_bytes(bits.content[1:2]) & _DIGITAL_SIGNATURE)
 
 
 def dotted(identifier: bytes) -> str:

@@ -6,6 +6,7 @@ nor `cryptography` exposes, so the subject is read from the certificate's DER.
 """
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 from quorate.network.security.der import Element, certificate_fields, dotted, elements
@@ -29,6 +30,9 @@ it would change the principals of existing clients.
 """
 _SPECIAL: Final = re.compile(r'[,=+<>#;"\\]')
 _BLANKS: Final = " \r"
+_ENCODINGS: Final = {0x1C: "utf-32-be", 0x1E: "utf-16-be"}
+"""UniversalString and BMPString."""
+_SPECIAL_IN_RFC_4514: Final = re.compile(r'[,+<>;"\\]|\A[# ]| \Z')
 
 
 def distinguished_name(certificate: bytes) -> str:
@@ -38,8 +42,32 @@ def distinguished_name(certificate: bytes) -> str:
         ValueError: the certificate is not in DER.
     """
     _serial, _algorithm, _issuer, _validity, subject, *_ = certificate_fields(certificate)
-    parts = ["+".join(map(_attribute, elements(part.content))) for part in elements(subject.content)]
+    return _name(subject, _attribute)
+
+
+def readable_name(name: Element) -> str:
+    """A subject or an issuer for people to read (RFC 4514). Its text does not depend on the values' string types.
+
+    Raises:
+        ValueError: the name is not in DER.
+    """
+    return _name(name, _readable_attribute)
+
+
+def _name(name: Element, as_text: Callable[[Element], str]) -> str:
+    parts = ["+".join(map(as_text, elements(part.content))) for part in elements(name.content)]
     return ",".join(reversed(parts))
+
+
+def _readable_attribute(attribute: Element) -> str:
+    kind, value = elements(attribute.content)
+    identifier = dotted(kind.content)
+    try:
+        text = value.content.decode(_ENCODINGS.get(value.tag, "utf-8"))
+    except UnicodeDecodeError:
+        text = value.content.decode("latin-1")
+    escaped = _SPECIAL_IN_RFC_4514.sub(r"\\\g<0>", text).replace("\0", r"\00")
+    return f"{_KEYWORDS.get(identifier, identifier)}={escaped}"
 
 
 def _attribute(attribute: Element) -> str:

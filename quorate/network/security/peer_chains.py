@@ -8,7 +8,7 @@ from typing import Final
 
 import attrs
 
-from quorate.network.security.der import certificate_fields, dotted, elements
+from quorate.network.security.der import allows_signing, certificate_fields, dotted, elements, extensions_in
 from quorate.network.security.name_constraints import allows_common_name
 
 MAX_PRESENTED: Final = 10
@@ -32,8 +32,6 @@ _SIGNATURES: Final = frozenset({
 })  # fmt: skip
 """The signature algorithms of TLS 1.3. OpenSSL accepts SHA-1 only in a trust anchor."""
 _NAME_CONSTRAINTS: Final = "2.5.29.30"
-_EXTENSIONS_TAG: Final = 0xA3
-_DIGITAL_SIGNATURE: Final = 0x80
 
 
 @attrs.frozen(kw_only=True)
@@ -52,33 +50,19 @@ class _Fields:
     def of(cls, certificate: bytes) -> _Fields:
         _serial, algorithm, issuer, _validity, subject, key, *rest = certificate_fields(certificate)
         kind, *parameters = elements(next(elements(key.content)).content)
-        lists = [
-            sequence for field in rest if field.tag == _EXTENSIONS_TAG for sequence in elements(field.content)
-        ]
-        extensions = [
-            list(elements(extension.content))
-            for sequence in lists
-            for extension in elements(sequence.content)
-        ]
+        extensions = list(extensions_in(rest))
         return cls(
             has_issuer=bool(issuer.content),
             subject=subject.content,
             signature=dotted(next(elements(algorithm.content)).content),
             key=dotted((parameters[0] if dotted(kind.content) == _ELLIPTIC else kind).content),
-            extensions={dotted(extension[0].content): extension[-1].content for extension in extensions},
-            critical=frozenset(
-                dotted(extension[0].content)
-                for extension in extensions
-                if len(extension) == 3 and any(extension[1].content)
-            ),
+            extensions={extension.identifier: extension.value for extension in extensions},
+            critical=frozenset(extension.identifier for extension in extensions if extension.is_critical),
         )
 
     @property
     def may_sign(self) -> bool:
-        if _KEY_USAGE not in self.extensions:
-            return True
-        (bits,) = elements(self.extensions[_KEY_USAGE])
-        return bool(int.from_bytes(bits.content[1:2]) & _DIGITAL_SIGNATURE)
+        return _KEY_USAGE not in self.extensions or allows_signing(self.extensions[_KEY_USAGE])
 
 
 def chain_rejection_reason(presented: Sequence[bytes], verified: Sequence[bytes]) -> str | None:

@@ -1,22 +1,35 @@
-"""Decrypts a section of a PKCS12 store with the ciphers that `keytool` and OpenSSL write (pure; RFC 7292, RFC 8018).
+"""Checks the MAC of a PKCS12 store, and decrypts its sections and keys, with the algorithms that `keytool` and OpenSSL
+write (pure; RFC 7292, RFC 8018, RFC 9579).
 
-`cryptography` decrypts whole stores, but drops the attribute that marks a certificate as trusted. It also lacks RC2
-with 40 bits, which Java 8 and OpenSSL 1 use for certificates.
+`cryptography` opens only whole stores. It drops the attribute that marks a certificate as trusted, and rejects a store
+for one certificate that it finds irregular. It also lacks RC2 with 40 bits, which Java 8 and OpenSSL 1 use.
 """
 
 import hashlib
+import hmac
 import struct
 from typing import Final
 
-from asn1crypto.algos import EncryptionAlgorithm
-from cryptography.hazmat.decrepit.ciphers.algorithms import TripleDES
+from asn1crypto.algos import EncryptionAlgorithm, Pbmac1Params
+from asn1crypto.pkcs12 import MacData
+from cryptography.hazmat.decrepit.ciphers.algorithms import ARC4, TripleDES
 from cryptography.hazmat.primitives.ciphers import BlockCipherAlgorithm, Cipher, algorithms, modes
 from cryptography.hazmat.primitives.padding import PKCS7
 
 MAX_ITERATIONS: Final = 5_000_000
 """The most key derivation iterations that Java accepts."""
-_KEY, _IV = 1, 2
-_SHA1_BLOCK: Final = 64
+NO_PASSWORD: Final = "\0"
+"""As in Java, this stands for the empty password without its terminator, which some programs write."""
+_KEY, _IV, _MAC_KEY = 1, 2, 3
+_PBMAC1: Final = "1.2.840.113549.1.5.14"
+_MAC_KEY_BYTES: Final = range(20, 129)
+_MAX_KEY_BYTES: Final = 32
+_SCHEMES: Final = {
+    "pbkdf2": ("aes", "tripledes", "des"),
+    "pbkdf1": ("des",),
+    "pkcs12_kdf": ("tripledes", "rc2", "rc4"),
+}
+"""The supported ciphers for each key derivation."""
 _RC2_PERMUTATION: Final = bytes.fromhex(
     "d978f9c419ddb5ed28e9fd794aa0d89dc67e37832b76538e624c6488448bfba2179a59f587b34f1361456d8d09817d32"
     "bd8f40eb86b77b0bf09521225c6b4e8254d66593ce60b21c7356c014a78cf1dc1275ca1f3bbee4d1423dd430a33cb626"
@@ -30,45 +43,96 @@ _RC2_BLOCK: Final = struct.Struct("<4H")
 _RC2_ROTATIONS: Final = (1, 2, 3, 5)
 
 
-def decrypt(algorithm: EncryptionAlgorithm, encrypted: bytes, password: str) -> bytes:
-    """Decrypts one section. Raises ValueError if the cipher is not supported or the password is wrong."""
-    salt, iterations, length = algorithm.kdf_salt, algorithm.kdf_iterations, algorithm.key_length
-    if not 0 < iterations <= MAX_ITERATIONS:
-        raise ValueError(f"its key needs {iterations} iterations, and the limit is {MAX_ITERATIONS}")
-    scheme = algorithm.kdf, algorithm.encryption_cipher
-    if scheme == ("pbkdf2", "aes"):
-        key = hashlib.pbkdf2_hmac(
-            algorithm.kdf_hmac, password.encode(errors="replace"), salt, iterations, length
+class WrongPassword(ValueError):
+    """The password does not open the data, or the data is damaged."""
+
+
+def check_mac(mac: MacData, content: bytes, password: str) -> None:
+    """Raises WrongPassword unless the MAC is that of the content, and ValueError if it is not supported."""
+    algorithm = mac["mac"]["digest_algorithm"]
+    if algorithm["algorithm"].dotted == _PBMAC1:
+        scheme = Pbmac1Params.load(algorithm["parameters"].dump()).native
+        kdf, name = scheme["key_derivation_func"]["parameters"], scheme["message_auth_scheme"]["algorithm"]
+        if kdf["key_length"] not in _MAC_KEY_BYTES:
+            raise ValueError("the key of its MAC has an invalid length")
+        key = _pbkdf2(
+            password, kdf["salt"], kdf["iteration_count"], kdf["key_length"], kdf["prf"]["algorithm"]
         )
-        return _unpadded(_cbc(algorithms.AES(key), algorithm.encryption_iv or b"", encrypted), 16)
-    if scheme not in (("pkcs12_kdf", "tripledes"), ("pkcs12_kdf", "rc2")):
-        raise ValueError(f"its cipher {algorithm['algorithm'].native} is not supported")
-    key = derived_key(password, salt, iterations, _KEY, length)
-    iv = derived_key(password, salt, iterations, _IV, 8)
-    if algorithm.encryption_cipher == "rc2":
+    else:
+        name = algorithm["algorithm"].native
+        length = hashlib.new(name).digest_size
+        key = derived_key(password, mac["mac_salt"].native, mac["iterations"].native, _MAC_KEY, length, name)
+    if not hmac.compare_digest(hmac.digest(key, content, name), mac["mac"]["digest"].native):
+        raise WrongPassword
+
+
+def decrypt(algorithm: EncryptionAlgorithm, encrypted: bytes, password: str) -> bytes:
+    """Decrypts a section or a key. Raises WrongPassword, or ValueError if the cipher is not supported."""
+    cipher = algorithm.encryption_cipher
+    if cipher not in _SCHEMES.get(algorithm.kdf, ()) or not 0 < algorithm.key_length <= _MAX_KEY_BYTES:
+        raise ValueError(f"its cipher {cipher} is not supported with {algorithm.kdf}")
+    key, iv = _key_and_iv(algorithm, password)
+    if cipher == "rc4":
+        return Cipher(ARC4(key), None).decryptor().update(encrypted)
+    if cipher == "rc2":
         return _unpadded(_rc2_cbc(key, iv, encrypted), 8)
-    return _unpadded(_cbc(TripleDES((key + key)[:24]), iv, encrypted), 8)
+    if cipher == "aes":
+        return _unpadded(_cbc(algorithms.AES(key), iv, encrypted), 16)
+    return _unpadded(_cbc(TripleDES((3 * key)[:24]), iv, encrypted), 8)
 
 
-def derived_key(password: str, salt: bytes, iterations: int, purpose: int, length: int) -> bytes:
-    """Derives a key or an IV from a password with SHA-1 (RFC 7292, appendix B.2)."""
-    source = _whole_blocks(salt) + _whole_blocks(f"{password}\0".encode("utf-16-be", "replace"))
+def _key_and_iv(algorithm: EncryptionAlgorithm, password: str) -> tuple[bytes, bytes]:
+    salt, iterations, length = algorithm.kdf_salt, algorithm.kdf_iterations, algorithm.key_length
+    if algorithm.kdf == "pbkdf2":
+        return _pbkdf2(password, salt, iterations, length, algorithm.kdf_hmac), algorithm.encryption_iv or b""
+    if algorithm.kdf == "pbkdf1":
+        digest = _hashed(password.encode(errors="replace") + salt, iterations, algorithm.kdf_hmac)
+        return digest[:8], digest[8:16]
+    return derived_key(password, salt, iterations, _KEY, length), derived_key(
+        password, salt, iterations, _IV, 8
+    )
+
+
+def derived_key(
+    password: str, salt: bytes, iterations: int, purpose: int, length: int, hash_name: str = "sha1"
+) -> bytes:
+    """Derives a key or an IV from a password (RFC 7292, appendix B.2)."""
+    size = hashlib.new(hash_name).block_size
+    secret = b"" if password == NO_PASSWORD else f"{password}\0".encode("utf-16-be", "replace")
+    source = _whole_blocks(salt, size) + _whole_blocks(secret, size)
     key = b""
     while len(key) < length:
-        digest = bytes([purpose]) * _SHA1_BLOCK + source
-        for _ in range(iterations):
-            digest = hashlib.sha1(digest).digest()
+        digest = _hashed(bytes([purpose]) * size + source, iterations, hash_name)
         key += digest
-        step = int.from_bytes(_whole_blocks(digest)) + 1
-        sums = (
-            int.from_bytes(source[at : at + _SHA1_BLOCK]) + step for at in range(0, len(source), _SHA1_BLOCK)
-        )
-        source = b"".join(total.to_bytes(_SHA1_BLOCK + 1)[1:] for total in sums)
+        step = int.from_bytes(_whole_blocks(digest, size)) + 1
+        sums = (int.from_bytes(source[at : at + size]) + step for at in range(0, len(source), size))
+        source = b"".join(total.to_bytes(size + 1)[1:] for total in sums)
     return key[:length]
 
 
-def _whole_blocks(data: bytes) -> bytes:
-    return (data * _SHA1_BLOCK)[: len(data) + -len(data) % _SHA1_BLOCK]
+def _pbkdf2(password: str, salt: bytes, iterations: int, length: int, hash_name: str) -> bytes:
+    return hashlib.pbkdf2_hmac(
+        hash_name, password.encode(errors="replace"), salt, _bounded(iterations), length
+    )
+
+
+def _hashed(data: bytes, iterations: int, hash_name: str) -> bytes:
+    empty = hashlib.new(hash_name)
+    for _ in range(_bounded(iterations)):
+        state = empty.copy()
+        state.update(data)
+        data = state.digest()
+    return data
+
+
+def _bounded(iterations: int) -> int:
+    if not 0 < iterations <= MAX_ITERATIONS:
+        raise ValueError(f"its key needs {iterations} iterations, and the limit is {MAX_ITERATIONS}")
+    return iterations
+
+
+def _whole_blocks(data: bytes, size: int) -> bytes:
+    return (data * size)[: len(data) + -len(data) % size]
 
 
 def _cbc(cipher: BlockCipherAlgorithm, iv: bytes, encrypted: bytes) -> bytes:
@@ -78,7 +142,10 @@ def _cbc(cipher: BlockCipherAlgorithm, iv: bytes, encrypted: bytes) -> bytes:
 
 def _unpadded(data: bytes, block_bytes: int) -> bytes:
     unpadder = PKCS7(8 * block_bytes).unpadder()
-    return unpadder.update(data) + unpadder.finalize()
+    try:
+        return unpadder.update(data) + unpadder.finalize()
+    except ValueError:
+        raise WrongPassword from None
 
 
 def _rc2_cbc(key: bytes, iv: bytes, encrypted: bytes) -> bytes:

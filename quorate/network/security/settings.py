@@ -17,8 +17,10 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.configs.java_values import split_list
 from quorate.metadata.records.mechanism_names import GSSAPI, MECHANISMS, OAUTHBEARER, PLAIN, SCRAM
 from quorate.network.addresses import SecurityProtocol
+from quorate.network.security.cipher_suites import SUITES, is_for_listeners, is_java_name
 from quorate.network.security.jaas import KERBEROS as KERBEROS_MODULE
 from quorate.network.security.jaas import MODULES, LoginEntry
 from quorate.network.security.jaas import PLAIN as PLAIN_MODULE
@@ -39,6 +41,7 @@ _STORE_TYPES: Final = ("PKCS12", "PEM", "JKS", "JCEKS")
 """The accepted store types. JKS is Kafka's default, under which Java reads PKCS12 too."""
 _NODE_MECHANISMS: Final = (*MECHANISMS, GSSAPI)
 KEY_ALIAS: Final = "quorate.ssl.keystore.alias"
+CIPHER_SUITES: Final = "ssl.cipher.suites"
 KERBEROS_RULES: Final = "sasl.kerberos.principal.to.local.rules"
 KERBEROS_SERVICE: Final = "sasl.kerberos.service.name"
 
@@ -83,6 +86,8 @@ class TlsSettings:
     client_auth: str = "none"
     """For a server: required, requested or none."""
     versions: tuple[str, ...] = _VERSIONS
+    cipher_suites: tuple[str, ...] = ()
+    """Java's names, in the order of preference. Each of `versions` has one. Empty: Python's defaults."""
     check_host: bool = True
     """For a client: whether the server's certificate must match the host name."""
     check_caller: bool = False
@@ -182,6 +187,7 @@ _TLS_KEYS: Final = (
     *STORE_KEYS,
     "ssl.keystore.type",
     "ssl.truststore.type",
+    CIPHER_SUITES,
     "ssl.client.auth",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
@@ -202,8 +208,6 @@ INTER_BROKER_KEYS: Final = frozenset(
 """Keys that are supported in ZooKeeper mode only, where brokers connect to each other."""
 
 REFUSED: Final[Mapping[str, str]] = {
-    "ssl.cipher.suites": "OpenSSL chooses the cipher suites. Remove this key, and restrict them in the system-wide "
-    "policy of OpenSSL.",
     "ssl.engine.factory.class": "Java classes cannot be loaded. Remove this key, and use JKS, PKCS12 or PEM files.",
     "principal.builder.class": "Java classes cannot be loaded. Remove this key; ssl.principal.mapping.rules maps "
     "certificates to principals.",
@@ -301,7 +305,7 @@ def client_settings(
     if protocol is None:
         problem("security.protocol", f"It must be one of {', '.join(SecurityProtocol.__members__)}.")
         return ClientSettings()
-    for key in (*STORE_KEYS, "sasl.jaas.config"):
+    for key in (*STORE_KEYS, CIPHER_SUITES, "sasl.jaas.config"):
         if config.text(key) is not None and not uses(protocol, key):
             config.warn(key, f"it has no effect: security.protocol is {protocol.name}")
     sasl = None
@@ -345,11 +349,14 @@ def _tls(config: SecurityValues, *, serves: bool) -> TlsSettings:
             "ssl.endpoint.identification.algorithm",
             "It must be https, or empty to disable the check of host names.",
         )
+    versions = _versions(config, serves=serves)
+    suites = _cipher_suites(config, versions, serves=serves)
     return TlsSettings(
         identity=identity,
         trusted=trusted,
         client_auth=str(client_auth or "none"),
-        versions=_versions(config, serves=serves),
+        versions=tuple(version for version in versions if not suites or SUITES[version].keys() & suites),
+        cipher_suites=suites,
         check_host=algorithm != "",
     )
 
@@ -449,6 +456,25 @@ def _versions(config: SecurityValues, *, serves: bool) -> tuple[str, ...]:
             "ssl.protocol", f"{config.key_of(key)} does not have this version. Remove one of them."
         )
     return versions or _VERSIONS
+
+
+def _cipher_suites(config: SecurityValues, versions: Sequence[str], *, serves: bool) -> tuple[str, ...]:
+    """Returns the listed suites that these TLS versions can negotiate. An empty list is no restriction, as in Kafka."""
+    text = config.text(CIPHER_SUITES)
+    if text is None:
+        return ()
+    listed = dict.fromkeys(split_list(text))
+    suites = tuple(name for name in listed if any(name in SUITES[version] for version in versions))
+    if unknown := [name for name in listed if not is_java_name(name)]:
+        why = f"{unknown[0]!r:.100} is not Java's name of a cipher suite. Use names such as TLS_AES_256_GCM_SHA384."
+        config.problem(CIPHER_SUITES, why)
+    elif not any(is_for_listeners(name) or not serves for name in suites):
+        example = (
+            "TLS_AES_256_GCM_SHA384" if "TLSv1.3" in versions else "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"
+        )
+        why = f"None of these suites is supported with {' or '.join(versions)}. Add one such as {example}."
+        config.problem(CIPHER_SUITES, why)
+    return suites
 
 
 def _rules(config: SecurityValues) -> PrincipalRules:

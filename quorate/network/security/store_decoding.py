@@ -1,27 +1,24 @@
 """Reads PKCS12 stores as Java does, and finds out why OpenSSL rejects a keystore (pure).
 
-`cryptography` does the decoding. Its import takes time, so a process with working PEM stores does without this module.
+Importing its libraries takes time, so a process with working PEM stores does without this module.
 """
 
 import contextlib
 import math
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from cryptography import x509
 from cryptography.exceptions import InternalError, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, pkcs12
 
 from quorate.network.security.certificates import certification_path, parse_certificates
 from quorate.network.security.key_choice import KeyChoice, choose_key
-from quorate.network.security.pkcs12_trust import key_entries, trusted_certificates
+from quorate.network.security.pkcs12_bags import Pkcs12Store, decrypted_key
+from quorate.network.security.pkcs12_ciphers import NO_PASSWORD, WrongPassword
 from quorate.network.security.settings import StoreSource
 from quorate.network.security.store_formats import Block, UnusableStore, read_pem
 
-_UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm, InternalError, x509.InvalidVersion)
-_KEY_BAG = bytes.fromhex("2a864886f70d010c0a0102")
-"""The object identifier that precedes each encrypted key."""
+_UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm, InternalError)
 
 
 def decode_keystore(content: bytes, source: StoreSource) -> tuple[bytes, KeyChoice | None]:
@@ -30,60 +27,66 @@ def decode_keystore(content: bytes, source: StoreSource) -> tuple[bytes, KeyChoi
     Raises:
         UnusableStore: with the reason.
     """
-    store, password = _open(content, source)
-    if store.key is None:
+    store = _open(content, source, decrypts=True)
+    if not store.keys:
         raise UnusableStore(
             "this PKCS12 store has no private key; it may be a truststore",
             f"set {source.keys.location} to the store with the key; keytool -list shows a PrivateKeyEntry there",
         )
-    if store.cert is None:
-        raise UnusableStore(
-            "this PKCS12 store has no certificate for its key", "import it with keytool -importcert"
-        )
-    others = list(filter(None, parse_certificates(_pem([*store.additional_certs, store.cert]))))
+    others = list(filter(None, parse_certificates(_pem(store.certificates))))
     others.sort(key=lambda issuer: -issuer.not_after_s)  # of two issuers with one key, the renewed one
 
     def chain(leaf: bytes) -> list[bytes]:
-        parsed = list(filter(None, parse_certificates(Block("CERTIFICATE", leaf).pem)))
+        parsed = list(filter(None, parse_certificates(_pem([leaf]))))
         issuers = certification_path(parsed, others, math.inf)[1:]
         return [leaf, *(read_pem(issuer.pem.encode(), "", with_key=False)[0].data for issuer in issuers)]
 
-    key, leaf, choice = store.key, store.cert.certificate.public_bytes(Encoding.DER), None
-    try:
-        if (source.alias or content.count(_KEY_BAG) != 1) and (keys := key_entries(content, password)):
-            choice = choose_key(
-                {alias: chain(certificate) for alias, (_, certificate) in keys.items()}, source
-            )
-            encrypted, leaf = keys[choice.alias]
-            key = serialization.load_der_private_key(encrypted, password.encode(errors="replace"))
-    except (*_UNREADABLE, LookupError, RecursionError):
-        if source.alias or content.count(_KEY_BAG) > 1:
-            raise UnusableStore(
-                f"the key that {source.keys.alias} names cannot be read"
-                if source.alias
-                else "it has several keys, and not all of them can be read",
-                "write the store again with keytool -importkeystore, with one password for it and its keys",
-            ) from None
-    pem = b"".join(Block("CERTIFICATE", certificate).pem for certificate in chain(leaf))
-    return pem + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, serialization.NoEncryption()), choice
+    entries, choice = store.key_entries(), None
+    with _reading_entries():
+        if entries and (source.alias or len(store.keys) > 1):
+            choice = choose_key({alias: chain(leaf) for alias, (_, leaf) in entries.items()}, source)
+            encrypted, leaf = entries[choice.alias]
+            key = _decrypted_key(encrypted, source)
+        else:
+            data, is_encrypted = store.keys[0]
+            key = _decrypted_key(data, source) if is_encrypted else Block("PRIVATE KEY", data)
+            leaf = _certificate_of(key, [leaf for _, leaf in entries.values()], store.certificates)
+    return _pem(chain(leaf)) + key.pem, choice
+
+
+def _certificate_of(key: Block, linked: Sequence[bytes], certificates: Sequence[bytes]) -> bytes:
+    """Finds the certificate of a store's only key. Not every program links the two by their attributes."""
+    with contextlib.suppress(*_UNREADABLE):  # OpenSSL may still accept the key
+        public_key = _public_key(key, None)
+        for certificate in (*linked, *certificates):
+            if _certified_key(certificate) == public_key:
+                return certificate
+    if not linked:
+        raise UnusableStore(
+            "this PKCS12 store has no certificate for its key", "import it with keytool -importcert"
+        )
+    return linked[0]
+
+
+def _decrypted_key(encrypted: bytes, source: StoreSource) -> Block:
+    for password in _passwords(source.key_password, source.store_password):
+        with contextlib.suppress(WrongPassword):
+            return Block("PRIVATE KEY", decrypted_key(encrypted, password))
+    tried = source.keys.key_password if source.key_password else source.keys.store_password
+    raise UnusableStore(
+        f"{tried} is not the password of the key in this PKCS12 store",
+        f"set {source.keys.key_password} to the key's password",
+    )
 
 
 def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:
-    """Returns, as PEM, the certificates that Java trusts in a PKCS12 store. See `pkcs12_trust`.
+    """Returns, as PEM, the certificates that Java trusts in a PKCS12 store. See `pkcs12_bags`.
 
     Raises:
         UnusableStore: with the reason.
     """
-    _, password = _open(content, source)
-    try:
-        trusted = trusted_certificates(
-            content, None if source.store_password is None else password, with_keys=not source.as_zookeeper
-        )
-    except (ValueError, TypeError, LookupError, RecursionError) as error:
-        raise UnusableStore(
-            f"the entries of this PKCS12 store cannot be read: {str(error).splitlines()[0]:.100}",
-            "write it again with keytool -importkeystore, or use PEM",
-        ) from None
+    store = _open(content, source, decrypts=source.store_password is not None)
+    trusted = store.trusted_certificates(with_keys=not source.as_zookeeper)
     if not trusted:
         raise UnusableStore(
             "this PKCS12 store has no certificate that is marked as trusted, so Java trusts nothing in it",
@@ -94,31 +97,45 @@ def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:
                 else ""
             ),
         )
-    return b"".join(Block("CERTIFICATE", der).pem for der in trusted)
+    return _pem(trusted)
 
 
-def _pem(entries: Sequence[pkcs12.PKCS12Certificate]) -> bytes:
-    return b"".join(entry.certificate.public_bytes(Encoding.PEM) for entry in entries)
+def _pem(certificates: Sequence[bytes]) -> bytes:
+    return b"".join(Block("CERTIFICATE", certificate).pem for certificate in certificates)
 
 
-def _open(content: bytes, source: StoreSource) -> tuple[pkcs12.PKCS12KeyAndCertificates, str]:
-    """Opens a PKCS12 store, and returns it with the password that worked. Java's own `cacerts` opens with any."""
-    passwords = [candidate for candidate in (source.store_password, source.key_password) if candidate]
-    for password in dict.fromkeys([*passwords, ""]):
-        with warnings.catch_warnings(), contextlib.suppress(*_UNREADABLE):
-            warnings.simplefilter("ignore")  # of BER, and of negative serial numbers
-            return pkcs12.load_pkcs12(content, password.encode(errors="replace") or None), password
-    key = source.keys.store_password
+def _passwords(*configured: str | None) -> list[str]:
+    return [*dict.fromkeys(filter(None, configured)), "", NO_PASSWORD]
+
+
+@contextlib.contextmanager
+def _reading_entries() -> Iterator[None]:
+    """Converts the errors that `asn1crypto` raises for damaged data."""
+    try:
+        yield
+    except (*_UNREADABLE, LookupError, AttributeError, RecursionError) as error:
+        raise UnusableStore(
+            f"the entries of this PKCS12 store cannot be read: {str(error).partition('\n')[0]:.100}",
+            "write it again with keytool -importkeystore, or use PEM",
+        ) from None
+
+
+def _open(content: bytes, source: StoreSource, *, decrypts: bool) -> Pkcs12Store:
+    """Opens a PKCS12 store. One without a MAC or encryption, such as Java's own `cacerts`, opens with any password."""
     if len(content) < _declared_length(content):
         raise UnusableStore(
             f"this PKCS12 store is truncated: it has {len(content)} of {_declared_length(content)} bytes",
             "copy it again in full",
         )
+    for password in _passwords(source.store_password, source.key_password):
+        with _reading_entries(), contextlib.suppress(WrongPassword):
+            return Pkcs12Store.open(content, password, decrypts=decrypts)
+    key = source.keys.store_password
     if not source.store_password:
         raise UnusableStore("this PKCS12 store needs a password", f"set {key}")
     raise UnusableStore(
         f"{key} is not the password of this PKCS12 store, or the file is damaged",
-        "correct the password; keytool -list tries it. The store and its key must have the same password",
+        "correct the password; keytool -list tries it",
     )
 
 
@@ -128,11 +145,11 @@ def _declared_length(der: bytes) -> int:
 
 
 def keystore_fault(blocks: Sequence[Block], source: StoreSource) -> UnusableStore | None:
-    """Returns the problem with a PEM keystore's key or certificates, or None if none is found."""
+    """Returns the problem with a keystore's key or certificates, or None if none is found."""
     block = next(entry for entry in blocks if entry.is_key)
     password = (source.key_password or "").encode(errors="replace") if block.is_encrypted else None
     try:
-        key = serialization.load_pem_private_key(block.pem, password).public_key()
+        key = _public_key(block, password)
     except _UNREADABLE:
         if not block.is_encrypted:
             return UnusableStore("its private key is damaged", "copy it again from its source")
@@ -142,21 +159,29 @@ def keystore_fault(blocks: Sequence[Block], source: StoreSource) -> UnusableStor
         )
     if fault := certificate_fault(blocks):
         return fault
-    certificates = [entry for entry in blocks if not entry.is_key]
-    with contextlib.suppress(*_UNREADABLE):
-        keys: list[object] = [
-            x509.load_der_x509_certificate(entry.data).public_key() for entry in certificates
-        ]
-        if key not in keys:
-            return UnusableStore(
-                "the key does not belong to the certificate",
-                "use the key for which the certificate was issued",
-            )
-        if key != keys[0]:
-            return UnusableStore(
-                f"the key belongs to certificate {keys.index(key) + 1}, not to the first",
-                "put the key's own certificate first, and then its issuers",
-            )
+    keys = [_certified_key(entry.data) for entry in blocks if not entry.is_key]
+    if key not in keys and keys[0] is not None:
+        return UnusableStore(
+            "the key does not belong to the certificate", "use the key for which the certificate was issued"
+        )
+    if key in keys and key != keys[0]:
+        return UnusableStore(
+            f"the key belongs to certificate {keys.index(key) + 1}, not to the first",
+            "put the key's own certificate first, and then its issuers",
+        )
+    return None
+
+
+def _public_key(key: Block, password: bytes | None) -> object:
+    with warnings.catch_warnings(action="ignore"):  # DSA is deprecated
+        return serialization.load_pem_private_key(key.pem, password).public_key()
+
+
+def _certified_key(certificate: bytes) -> object | None:
+    """Returns the public key of a certificate, or None if it cannot be read."""
+    (parsed,) = parse_certificates(_pem([certificate]))
+    with warnings.catch_warnings(action="ignore"), contextlib.suppress(*_UNREADABLE):
+        return parsed and serialization.load_der_public_key(parsed.public_key)
     return None
 
 

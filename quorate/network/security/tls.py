@@ -16,10 +16,11 @@ import attrs
 
 from quorate.metadata import system
 from quorate.metadata.explained import ErrorKind, ExplainedError
+from quorate.network.security.cipher_suites import SUITES
 from quorate.network.security.jks import JavaStore
 from quorate.network.security.key_choice import KeyChoice
 from quorate.network.security.peer_verification import VerifyingContext
-from quorate.network.security.settings import StoreSource, TlsSettings
+from quorate.network.security.settings import CIPHER_SUITES, StoreSource, TlsSettings
 from quorate.network.security.store_formats import (
     Block,
     UnusableStore,
@@ -86,8 +87,8 @@ class Store:
             raise self.error(fault) from None
 
     def blocks(self) -> list[Block]:
-        """Returns the blocks of a PEM or JKS store. Raises UnusableStore."""
-        content = self.pem if is_jks(self.content) else self.content
+        """Returns the blocks of a store. Raises UnusableStore."""
+        content = self.pem if is_jks(self.content) or is_pkcs12(self.content) else self.content
         return read_pem(content, str(self.source.path or "FILE"), with_key=isinstance(self, Keystore))
 
     def error(self, fault: UnusableStore) -> TlsConfigError:
@@ -214,6 +215,8 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     context.verify_as(settings)
     chosen = [_VERSIONS[version] for version in settings.versions]
     context.minimum_version, context.maximum_version = min(chosen), max(chosen)
+    if settings.cipher_suites:
+        _restrict_suites(context, settings)
     if serves:
         context.verify_mode = _CLIENT_AUTH[settings.client_auth]
     if stores.keystore is not None:
@@ -226,6 +229,20 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     elif not serves:
         context.load_default_certs()
     return context
+
+
+def _restrict_suites(context: ssl.SSLContext, settings: TlsSettings) -> None:
+    """Enables only the listed suites. OpenSSL has a list for each TLS version; a version without a suite is off."""
+    for version in settings.versions:
+        names = ":".join(SUITES[version][name] for name in settings.cipher_suites if name in SUITES[version])
+        try:
+            (context.set_ciphersuites if version == "TLSv1.3" else context.set_ciphers)(names)
+        except ssl.SSLError:
+            raise TlsConfigError(
+                f"Cannot apply {CIPHER_SUITES}",
+                why=f"this OpenSSL has none of its suites for {version}",
+                remedy="list other suites",
+            ) from None
 
 
 def _require_one_key(keystore: Keystore, stores: Stores, *, serves: bool) -> None:
@@ -302,7 +319,7 @@ def _cause(store: Store, error: Exception) -> UnusableStore:
     if reason in _TOO_WEAK:
         return UnusableStore(_TOO_WEAK[reason], "get a certificate with SHA-256, and RSA of 2048 bits or EC")
     fault = None
-    if isinstance(error, ssl.SSLError) and not is_pkcs12(store.content):
+    if isinstance(error, ssl.SSLError):
         blocks = store.blocks()
         fault = (
             keystore_fault(blocks, store.source) if isinstance(store, Keystore) else certificate_fault(blocks)

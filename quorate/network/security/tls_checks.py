@@ -198,6 +198,8 @@ class _TrialHandshake:
 
     def __init__(self, settings: TlsSettings, stores: Stores, *, as_server: bool, as_client: bool) -> None:
         settings = attrs.evolve(settings, client_auth="required" if as_client else "none", check_host=False)
+        if not as_server:  # A client's suites need not fit the type of its own key.
+            settings = attrs.evolve(settings, cipher_suites=())
         self._server = make_context(settings, stores, serves=True)
         self._client = make_context(settings, stores, serves=False)
         if not as_server:

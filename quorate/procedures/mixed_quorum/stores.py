@@ -8,8 +8,6 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 import attrs
-from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from quorate.admin.text.wording import node_names
 from quorate.controller.config import ControllerConfig
@@ -114,8 +112,7 @@ def kerberos_findings(config: ControllerConfig) -> Iterator[Incompatibility]:
 
 def _authority(certificate: Certificate) -> str:
     """Identifies a certificate authority by its name and key, which stay the same when its certificate is renewed."""
-    key = x509.load_pem_x509_certificate(certificate.pem.encode()).public_key()
-    digest = hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).hexdigest()
+    digest = hashlib.sha256(certificate.public_key).hexdigest()
     return f"{' '.join(certificate.subject.split())} (key {digest[:_KEY_DIGITS]})"
 
 

@@ -76,7 +76,7 @@ def test_command_config_gives_servers_timeout_and_client_id(
         ("default.api.timeout.ms=0", "0", "an integer (ms), at least 1"),
         ("security.protocol=SSL # safe", "SSL # safe", "Write only SSL"),
         ("sasl.login.class=a.B\n" + SASL, "a.B", "Java classes"),
-        ("ssl.cipher.suites=X\nsecurity.protocol=SSL", "X", "OpenSSL chooses"),
+        ("ssl.cipher.suites=X\nsecurity.protocol=SSL", "X", "not Java's name"),
         ("ssl.key.pasword=secret\nsecurity.protocol=SSL", "[hidden]", "Did you mean ssl.key.password?"),
         (
             "ssl.ca.location=ca.pem\nsecurity.protocol=SSL",
@@ -108,7 +108,7 @@ def test_invalid_command_config_is_reported_with_its_line(
         ("bootstrap.server=one:1", "Did you mean bootstrap.servers?"),
         ("sasl.password=s3cret", "sasl.password: a client has no such key"),
         ("ssl.ca.location=ca.pem", "ssl.ca.location: a client has no such key"),
-        ("ssl.cipher.suites=X", "applies to no connection"),
+        ("ssl.cipher.suites=X", "it has no effect"),
         ("principal.builder.class=a.B", "applies to no connection"),
         ("sasl.login.class=org.apache.kafka.common.security.authenticator.DefaultLogin", "Kafka's default"),
     ],

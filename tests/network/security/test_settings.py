@@ -140,7 +140,7 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
             "ssl.protocol",
             "this version",
         ),
-        (TLS_MAP | TLS | {"ssl.cipher.suites": "TLS_X"}, "ssl.cipher.suites", "OpenSSL"),
+        (TLS_MAP | TLS | {"ssl.cipher.suites": "TLS_X"}, "ssl.cipher.suites", "not Java's name"),
         (TLS_MAP | TLS | {"ssl.principal.mapping.rules": "X"}, "ssl.principal.mapping.rules", "not a rule"),
         (
             TLS_MAP | {"ssl.keystore.type": "PEM", "ssl.keystore.certificate.chain": "x"},

@@ -272,3 +272,33 @@ def test_each_documented_difference_in_security_has_a_rule_or_a_reason():
     subjects = [line.split("|")[1].strip() for line in section.splitlines() if line.startswith("| ")]
 
     assert set(subjects[1:]) == {*RULES, *OF_THE_LOG, *WITHOUT_COMPARISON}
+
+
+SUITES, AES_128, AES_256 = "ssl.cipher.suites", "TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384"
+
+
+@pytest.mark.parametrize(
+    ("edits", "expected"),
+    [({}, set()), ({SUITES: f"{AES_256}, {AES_128}"}, set()), ({f"listener.name.b.{SUITES}": ""}, {LOST})],
+)
+def test_written_file_keeps_kafkas_cipher_suites(monkeypatch, edits, expected):
+    monkeypatch.setitem(KAFKA, SUITES, f"{AES_128},{AES_256}")
+
+    assert found(edits, {}) == expected
+
+
+@pytest.mark.parametrize(
+    ("own", "of_kafka", "allows_more"),
+    [
+        ("", AES_256, True),
+        (AES_128, AES_256, True),
+        (AES_256, "", False),
+        (AES_256, f"{AES_128},{AES_256}", False),
+    ],
+)
+def test_other_cipher_suites_block_a_take_over(own, of_kafka, allows_more):
+    kafka = settings_with_stores(1, KAFKA | {SUITES: of_kafka}, is_kafka=True)
+
+    findings = settings_findings(written({SUITES: own}).settings, [kafka])
+
+    assert {(f"{one.severity} {one.code}", one.allows_more) for one in findings} == {(LOST, allows_more)}

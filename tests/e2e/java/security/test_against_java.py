@@ -9,11 +9,17 @@ The drawings leave out the two documented exceptions, KEPT_SUBJECTS and KEPT_RUL
 import collections
 import contextlib
 import random
+import ssl
 
 import pytest
 
+from quorate.network.addresses import SecurityProtocol
+from quorate.network.security.cipher_suites import SUITES, is_for_listeners
 from quorate.network.security.jaas import parse_login_entry
 from quorate.network.security.principals import ClientName, parse_rules
+from quorate.network.security.settings import listener_settings
+from quorate.network.security.tls import make_context, read_stores
+from quorate.network.security.values import SecurityValues
 from tests.e2e.conftest import needs
 from tests.e2e.java.security import handshakes
 from tests.e2e.java.security.names import drawn_login, drawn_rules
@@ -27,6 +33,7 @@ from tests.network.security.java_cases import (
     SUBJECTS,
     server_certificate,
 )
+from tests.rigs.odd_certificates import KEYS
 from tests.rigs.pkcs12_stores import truststore
 from tests.rigs.pki import issue
 from tests.rigs.sizes import FULL, size
@@ -166,3 +173,56 @@ def test_java_gives_the_principals_and_host_names_of_the_tables(java, tmp_path):
         assert java.ask("subject", issue(name, CA).pem) == [javas]
     for rules, name, *_, javas in [*RULES, *KEPT_RULES]:
         assert _or_none(java.ask, "rules", rules, name) == (None if javas is None else [javas]), (rules, name)
+
+
+def _connects(java, client_suites, listener_suites, node):
+    """Whether Kafka's client completes a handshake with Quorate's listener."""
+    texts = {"ssl.keystore.certificate.chain": node.pem, "ssl.keystore.key": node.key()}
+    values = SecurityValues(
+        texts | {"ssl.cipher.suites": listener_suites}, lambda _key, why: pytest.fail(why)
+    )
+    tls = listener_settings(values, "B", SecurityProtocol.SSL).tls
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    server = make_context(tls, read_stores(tls), serves=True).wrap_bio(incoming, outgoing, server_side=True)
+    trust = ("ssl.truststore.type", "PEM", "ssl.truststore.certificates", CA.pem)
+    java.ask("client", *trust, "ssl.cipher.suites", client_suites)
+    java.ask("open", "127.0.0.1")
+    with contextlib.suppress(ssl.SSLError):
+        for _ in range(3):
+            sent, state = java.ask("feed", outgoing.read().hex())
+            if state == "done":
+                return True
+            incoming.write(bytes.fromhex(sent))
+            with contextlib.suppress(ssl.SSLWantReadError):
+                server.do_handshake()
+    return False
+
+
+def test_kafka_client_negotiates_each_listed_suite_and_no_other(java):
+    with_ec, with_rsa = issue("node", CA), issue("node", CA, key=KEYS["RSA-2048"]())
+    names = [name for suites in SUITES.values() for name in suites if is_for_listeners(name)]
+    for name in names:
+        node = with_rsa if "_RSA_" in name else with_ec
+
+        assert _connects(java, name, name, node), name
+        assert not _connects(java, ",".join(other for other in names if other != name), name, node), name
+
+
+@pytest.mark.parametrize(
+    ("listed", "starts"),
+    [
+        ("", True),
+        ("TLS_AES_256_GCM_SHA384, SSL_RSA_WITH_3DES_EDE_CBC_SHA, TLS_RSA_WITH_AES_128_CBC_SHA", True),
+        ("TLS_AES_256_GCM_SHA384,TLS_EMPTY_RENEGOTIATION_INFO_SCSV", True),
+        ("TLS_AES_256_GCM_SHA384,ECDHE-RSA-AES128-GCM-SHA256", False),
+        ("TLS_AES_256_GCM_SHA384,TLS_AES_128_CCM_SHA256", False),
+        ("TLS_RSA_WITH_NULL_SHA256", False),
+        (",", False),
+    ],
+)
+def test_list_of_suites_works_only_where_it_works_in_kafka(java, tmp_path, listed, starts):
+    settings = handshakes.trusting("client", tmp_path, CA.pem) | {"ssl.cipher.suites": listed}
+
+    for side in (java, Quorate(tmp_path)):
+        admitted = _or_none(side.admits, "client", settings, [Peer(issue("node", CA).keystore())])
+        assert (admitted == ["connected"]) == starts, side
