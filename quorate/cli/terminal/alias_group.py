@@ -118,9 +118,7 @@ _UNSUPPORTED_OPTIONS: Final = {
     "--admin.config": "use --command-config FILE",
     "--add-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
     "--delete-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
-    "--throttle": "set leader.replication.throttled.rate and follower.replication.throttled.rate with "
-    "`quorate configs alter --broker ID`, and the throttled replicas with `quorate configs alter --topic`;\n"
-    "afterwards, remove them with `quorate partitions reassign verify --remove-throttles`",
+    "--throttle": "give it to the command that starts the moves, such as `quorate partitions reassign execute`",
     "--status": "use `quorate quorum status`",
     "--replication": "use `quorate quorum describe`",
     "--unregister": "stop the controller once it is not a voter any more, then run "

@@ -11,6 +11,16 @@ import typer
 from quorate.cli.terminal.make_command import OptionGroup
 
 PlanOnly = Annotated[bool, typer.Option("--dry-run", help="Show the plan, and change nothing.")]
+ThrottleOption = Annotated[
+    int | None,
+    typer.Option(
+        "--throttle",
+        metavar="BYTES",
+        min=1,
+        max=2**63 - 1,
+        help="Bytes per second that each broker may copy.",
+    ),
+]
 
 
 @attrs.frozen(kw_only=True)
@@ -21,16 +31,7 @@ class MoveOptions(OptionGroup):
         str | None,
         typer.Option("--to", metavar="ID,ID", help="Destination brokers. Default: all eligible brokers."),
     ] = None
-    throttle: Annotated[
-        int | None,
-        typer.Option(
-            "--throttle",
-            metavar="BYTES",
-            min=1,
-            max=2**63 - 1,
-            help="Bytes per second that each broker may copy.",
-        ),
-    ] = None
+    throttle: ThrottleOption = None
     batch_size: Annotated[
         int, typer.Option("--batch-size", metavar="N", min=1, max=500, help="Partitions to move at a time.")
     ] = 50

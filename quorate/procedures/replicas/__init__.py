@@ -14,7 +14,7 @@ requests            starts and cancels reassignments
 permissions         the permissions that the principal lacks for a plan
 state               the file that says what the engine has changed and not yet undone
 throttle            the engine's throttles, beside those of others
-leftover_throttles  the throttles that remain after a reassignment from a file
+leftover_throttles  the throttle of a reassignment from a file, and those that remain after it
 remaining_replicas  asks a drained broker what it still holds
 reorder             changes the replica order without copying data
 rejections          what the controller would reject in a reassignment file

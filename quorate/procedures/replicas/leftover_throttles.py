@@ -1,4 +1,4 @@
-"""Finds and removes the throttles that remain after a reassignment from a file, whoever set them."""
+"""Sets the throttle of a reassignment from a file, and removes the throttles that remain after it, whoever set them."""
 
 from collections.abc import Collection, Sequence
 from itertools import groupby
@@ -17,7 +17,17 @@ from quorate.metadata.protocol.configs import (
     DescribeConfigsResponse,
 )
 from quorate.network.connection import Failure
-from quorate.procedures.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS, RATES, configs_request
+from quorate.procedures.replicas.checks import broker_names
+from quorate.procedures.replicas.reading import Reading
+from quorate.procedures.replicas.state import UnsavedState
+from quorate.procedures.replicas.throttle import (
+    FOLLOWER_REPLICAS,
+    LEADER_REPLICAS,
+    RATES,
+    Throttle,
+    configs_request,
+)
+from quorate.procedures.replicas.view import Move
 
 _KEYS: Final = {
     ResourceType.TOPIC: (LEADER_REPLICAS, FOLLOWER_REPLICAS),
@@ -38,6 +48,24 @@ class LeftoverThrottle:
     @property
     def owner(self) -> str:
         return f"{self.kind.name.lower()} {self.name}" if self.name else "all brokers"
+
+
+async def set_throttle(session: Session, reading: Reading, moves: Sequence[Move], bytes_per_s: int) -> bool:
+    """Throttles the moves that copy data, and tells whether there are any.
+
+    A broker keeps a lower rate, unless it copies a partition of the plan already: executing a plan again is how Kafka's
+    users change its rate.
+    """
+    copying = [move for move in moves if move.receivers]
+    throttle = Throttle(session, UnsavedState())
+    throttle.addresses = reading.brokers.running
+    started = [move for move in copying if move.topic_partition in reading.replicas.ongoing]
+    await throttle.replace_rates(started, bytes_per_s)
+    await throttle.limit(copying, bytes_per_s)
+    if absent := {id for move in copying for id in move.receivers}.difference(throttle.addresses):
+        advice = "Once it runs, repeat this command with --additional"
+        session.reporter.warn([f"broker {broker_names(absent)} gets no throttle rate. {advice}"])
+    return bool(copying)
 
 
 async def read_leftover_throttles(session: Session, topics: Collection[str]) -> list[LeftoverThrottle]:

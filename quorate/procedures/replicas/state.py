@@ -13,7 +13,7 @@ import pathlib
 import re
 from collections.abc import AsyncIterator, Iterator
 from functools import partial
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple, override
 
 import attrs
 import trio
@@ -149,6 +149,26 @@ class StateFile:
             where=str(path.absolute()),
             remedy="continue or stop any suspended move, and repeat the command. If none runs, delete this file",
         )
+
+
+class UnsavedState(StateFile):
+    """The state of a command that exits while its moves go on. It has no file, so it is foreign to all other moves."""
+
+    def __init__(self) -> None:
+        super().__init__(pathlib.Path(), MoveState(cluster_id=None, goal="", brokers=[]))
+
+    @override
+    def save(self) -> None:
+        pass
+
+    @override
+    def read_peers(self) -> dict[str, MoveState]:
+        return {}
+
+    @override
+    @contextlib.asynccontextmanager
+    async def lock_directory(self, timeout_s: float) -> AsyncIterator[None]:
+        yield
 
 
 @contextlib.contextmanager

@@ -80,6 +80,11 @@ class Throttle:
             await self._add_throttled_replicas(moves)
         self._has_added_entries = True
 
+    async def replace_rates(self, moves: Sequence[Move], bytes_per_s: int) -> None:
+        """Sets the rates of the running brokers of these moves, whoever set the present ones, and records nothing."""
+        for broker in self._running_brokers(moves):
+            await self._set_rates(broker, dict.fromkeys(RATES, str(bytes_per_s)))
+
     async def repair(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Restores what others have deleted. The lists come first, because a broker may not respond."""
         async with self._file.lock_directory(self._lock_timeout_s):
@@ -88,11 +93,14 @@ class Throttle:
 
     async def _limit_rates(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Sets the rates of the running brokers of these moves. Later calls only replace deleted rates."""
-        involved = {broker for move in moves for broker in (*move.before, *move.after)}
-        for broker in sorted(involved.intersection(self.addresses)):
+        for broker in self._running_brokers(moves):
             async with self._file.lock_directory(self._lock_timeout_s):
                 await self._limit_broker(broker, bytes_per_s)
             self._limited.add(broker)
+
+    def _running_brokers(self, moves: Sequence[Move]) -> list[int]:
+        involved = {broker for move in moves for broker in (*move.before, *move.after)}
+        return sorted(involved.intersection(self.addresses))
 
     async def release_replicas(self) -> None:
         """Removes the command's entries from the topics. A list that has no others is deleted."""

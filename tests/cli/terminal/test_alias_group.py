@@ -157,8 +157,8 @@ def test_option_values_are_never_rewritten(line, given):
         ("brokers unregister 101 102", "once for each --id"),
         ("quorum remove-controller 3 --unregister", "`quorate quorum unregister-controller --id ID`"),
         (
-            "partitions reassign execute --reassignment-json-file f --throttle 5",
-            "leader.replication.throttled.rate",
+            "partitions reassign verify --reassignment-json-file f --throttle 5",
+            "`quorate partitions reassign execute`",
         ),
     ],
 )

@@ -44,7 +44,9 @@ from quorate.cli.commands.partitions.recover import recover
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.command_line import related
 from quorate.cli.terminal.impact import DryRunOption, show_dry_run, show_impact
+from quorate.cli.terminal.move_options import ThrottleOption
 from quorate.cli.terminal.options import YesOption, command_group
+from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError
@@ -57,6 +59,7 @@ from quorate.procedures.replicas.leftover_throttles import (
     LeftoverThrottle,
     read_leftover_throttles,
     remove_leftover_throttles,
+    set_throttle,
 )
 from quorate.procedures.replicas.log_dirs import check_directories
 from quorate.procedures.replicas.permissions import read_permission_warnings
@@ -90,6 +93,9 @@ ReassignmentFile = Annotated[
         metavar="FILE",
         help="JSON file with the partitions and their new replicas.",
     ),
+]
+AdditionalOption = Annotated[
+    bool, typer.Option("--additional", help="Start even if other reassignments are in progress.")
 ]
 
 
@@ -165,9 +171,8 @@ async def generate(
 async def execute(
     session: CommandSession,
     reassignment_json_file: ReassignmentFile,
-    additional: Annotated[
-        bool, typer.Option("--additional", help="Start even if other reassignments are in progress.")
-    ] = False,
+    throttle: ThrottleOption = None,
+    additional: AdditionalOption = False,
     disallow_replication_factor_change: Annotated[
         bool,
         typer.Option(
@@ -183,7 +188,11 @@ async def execute(
     ] = False,
     dry_run: DryRunOption = False,
 ) -> None:
-    """Starts a reassignment. Prints the current assignment, for a rollback."""
+    """Starts a reassignment. Prints the current assignment, for a rollback.
+
+    A throttle stays until `verify --remove-throttles` removes it. To change it, execute the file again with
+    --additional.
+    """
     plan = read_plan(reassignment_json_file)
     requested = plan.assignments
     topics = {topic for topic, _ in requested}
@@ -209,14 +218,8 @@ async def execute(
         if id not in current[topic_partition]
     }
     await require_applied_configs(session, receivers, only_warns=allow_rejected_configs)
-    await _start(
-        session,
-        reading,
-        requested,
-        current,
-        may_resize=not disallow_replication_factor_change,
-        dry_run=dry_run,
-    )
+    may_resize = not disallow_replication_factor_change
+    await _start(session, reading, requested, current, throttle, may_resize=may_resize, dry_run=dry_run)
 
 
 async def _start(
@@ -224,6 +227,7 @@ async def _start(
     reading: Reading,
     requested: Assignments,
     current: Assignments,
+    throttle: int | None,
     *,
     may_resize: bool,
     dry_run: bool,
@@ -253,7 +257,7 @@ async def _start(
         ),
     )
     warnings = await _move_warnings(session, reading, requested)
-    warnings += await read_permission_warnings(session, moves, is_throttled=False)
+    warnings += await read_permission_warnings(session, moves, is_throttled=throttle is not None)
     if dry_run:
         targets = [
             f"move {move.topic}-{move.partition} from {_ids(move.before)} to {_ids(move.after)}"
@@ -263,6 +267,8 @@ async def _start(
         show_dry_run(session.printer, Impact(targets=targets, warnings=warnings))
         return
     session.printer.warn(warnings)
+    if throttle is not None and await set_throttle(session, reading, moves, throttle):
+        announce("Set the throttle. `partitions reassign verify --remove-throttles` removes it.")
     outcomes = await _alter(session, requested, may_resize=may_resize)
     _show_started(session, current, outcomes)
     check_items("moved", _failed(outcomes), len(requested))
