@@ -38,7 +38,8 @@ names and meanings as in Kafka. Quorate-specific keys begin with `quorate.`.
 - **`${…}`** is replaced only by `config.providers` ([security.md](security.md)).
 - **Relative paths** start in the working directory of the process.
 - **Ignored with a warning**: Kafka keys that have no effect in Quorate, and unknown keys. For a misspelled key, the
-  warning suggests the correct name. The same applies to client configurations.
+  warning suggests the correct name. The same applies to client configurations. A controller prints one
+  line for all keys that a Kafka controller ignores too, and one for the sizes of Kafka's threads and buffers.
 
 ## Addresses
 

@@ -63,7 +63,7 @@ from quorate.server.config.settings import (
 )
 from quorate.server.config.source import ConfigSource
 from quorate.server.config.timeouts import check_timeouts
-from quorate.server.config.unused_keys import REMOVED_KEYS, check_unused
+from quorate.server.config.unused_keys import REMOVED_KEYS, check_unused, grouped
 
 _MEBIBYTE: Final = 1024 * 1024
 _MAX_BATCH_BYTES: Final = 8 * _MEBIBYTE
@@ -319,7 +319,9 @@ class NodeConfig:
         config_providers.check_secrets(reader, raw.texts.keys() - reader.unused.keys())
         reader.check()
         values = {name: reader.values[declared.key] for name, declared in settings.settings_of(cls)}
-        return cls(**values, **fields, source=ConfigSource(raw)), reader.warnings
+        is_controller = node_checks.process_roles(raw) == ("controller",)
+        warnings = tuple(grouped(reader.warnings, raw.file)) if is_controller else reader.warnings
+        return cls(**values, **fields, source=ConfigSource(raw)), warnings
 
     @classmethod
     def examine(

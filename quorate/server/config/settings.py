@@ -48,6 +48,8 @@ class SettingProblem:
     why: str
     is_warning: bool = False
     """Whether the node can start despite the problem."""
+    group: str = ""
+    """What this warning has in common with others, which a controller prints as one line."""
 
     def __str__(self) -> str:
         if self.is_warning:
@@ -112,6 +114,8 @@ class RawSettings:
     warnings: tuple[SettingProblem, ...] = ()
     problems: tuple[SettingProblem, ...] = ()
     """Problems found by `cleaned`. These keys are still validated, and a problem found then takes precedence."""
+    default_cluster_id: str | None = None
+    """The id that brokers take if they are configured in this way, and no setting names one."""
 
     @classmethod
     def of(cls, values: Mapping[str, str], file: str = "settings") -> RawSettings:
@@ -432,17 +436,21 @@ class Reader:
             why += " Its value has a ${…} that no provider of config.providers has replaced."
         return SettingProblem(origin=origin, key=key, value=value, why=why)
 
-    def warn(self, key: str, why: str) -> None:
+    def warn(self, key: str, why: str, group: str = "") -> None:
         text = self.raw.texts.get(key)
         self._warnings.append(
             SettingProblem(
-                origin=self.raw.file if text is None else text.origin, key=key, why=why, is_warning=True
+                origin=self.raw.file if text is None else text.origin,
+                key=key,
+                why=why,
+                is_warning=True,
+                group=group,
             )
         )
 
-    def warn_unused(self, key: str, why: str) -> None:
+    def warn_unused(self, key: str, why: str, group: str = "") -> None:
         self.unused[key] = why
-        self.warn(key, why)
+        self.warn(key, why, group)
 
     def unknown(self, key: str, suggestion: str | None, role: str) -> None:
         """Records a problem for a key that does not exist. `suggestion`: the key that it resembles."""

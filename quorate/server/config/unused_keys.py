@@ -1,13 +1,15 @@
 """Reports the keys in a node's or client's configuration that Quorate does not use.
 
-A key that Kafka ignores, or that has no effect here, gets a warning; its value is not validated. These are errors:
+A key that Kafka ignores, or that has no effect here, gets a warning; its value is not validated. A controller gives
+harmless ones a line together, so that they do not hide the others. These are errors:
 
 - Kafka's keys that ask for security which Quorate does not give, where Kafka would use them;
 - a misspelt security key, if the right one is missing: the protection would be missing too;
 - an unknown key that begins with `quorate.`.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
@@ -15,7 +17,7 @@ from quorate.metadata.configs.spelling import closest
 from quorate.network.addresses import SecurityProtocol
 from quorate.network.security.settings import KEY_ALIAS, REFUSED, listener_prefix, uses
 from quorate.network.security.settings import USED as SECURITY_KEYS
-from quorate.server.config.settings import OWN_PREFIX, Reader, closest_key
+from quorate.server.config.settings import OWN_PREFIX, Reader, SettingProblem, closest_key
 
 BUILT_IN_CLASSES: Final = frozenset(
     f"org.apache.kafka.common.security.{name}"
@@ -61,6 +63,15 @@ _IGNORED_BECAUSE: Final[Mapping[str, str]] = {
     "zookeeper.connect": "a node with process.roles belongs to a quorum of controllers",
 }
 
+_KAFKA_IGNORES_TOO: Final = "ignored, as on a Kafka controller"
+_JAVA_TUNING: Final = "ignored, because they size Kafka's threads and buffers"
+_TUNING_KEY: Final = re.compile(r"num\.(io|network)\.threads|socket\.(send|receive)\.buffer\.bytes")
+_KAFKA_CONTROLLER_KEY: Final = re.compile(
+    r"(client\.quota|connections?|controller|delegation|early|internal\.metadata|kafka\.metrics|max\.connections?|metadata"
+    r"|metrics?|principal|queued|quota|request|sasl|security|server|socket|ssl|unstable)(\..*)?"
+)
+"""Matches the keys that a Kafka controller may apply. Those that Quorate ignores keep a warning of their own."""
+
 REMOVED_KEYS: Final = frozenset({
     "advertised.host.name",
     "advertised.port",
@@ -97,7 +108,9 @@ def _check_listener_of(reader: Reader, key: str) -> None:
     if not named:
         reader.warn_unused(key, "no listener of that name is configured, so this key has no effect")
     elif not uses(protocols[named[0]], base_name(key)):
-        reader.warn_unused(key, f"that listener uses {protocols[named[0]].name}, so this key has no effect")
+        is_own = any(listener.name == named[0] for listener in reader.values.get("listeners") or ())
+        why = f"that listener uses {protocols[named[0]].name}, so this key has no effect"
+        reader.warn_unused(key, why, "" if is_own else _KAFKA_IGNORES_TOO)
     elif base_name(key).startswith("ssl.") and not any(
         key == listener_prefix(name) + base_name(key) for name in named
     ):
@@ -121,14 +134,37 @@ def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> N
     elif key == "quorate.former.principal.spelling.enable":
         reader.warn_unused(key, "this key is ignored: a principal has only the rights of Kafka's spelling")
     elif key in REMOVED_KEYS or key.startswith("zookeeper."):
-        reader.warn_unused(key, "this key is ignored; newer Kafka releases do not have it either")
+        reader.warn_unused(
+            key, "this key is ignored; newer Kafka releases do not have it either", _KAFKA_IGNORES_TOO
+        )
     elif key in BROKER_KEYS.by_name or key.startswith("listener.name."):
-        reader.warn_unused(key, "this Kafka key has no effect on this node and is ignored")
+        reader.warn_unused(key, "this Kafka key has no effect on this node and is ignored", _group_of(key))
     else:
         protective = _ACCESS_KEYS | security_keys(_protocols_for(reader, key))
         check_unknown(
             reader, key, used if key.startswith(OWN_PREFIX) else used | BROKER_KEYS.keys(), protective, role
         )
+
+
+def _group_of(key: str) -> str:
+    """Returns the group of an ignored key. It has none if it may limit or protect something, even if it is misspelt."""
+    if _TUNING_KEY.fullmatch(key):
+        return _JAVA_TUNING
+    may_matter = _KAFKA_CONTROLLER_KEY.fullmatch(key) or key.startswith("listener.name.")
+    return "" if may_matter and "inter.broker" not in key else _KAFKA_IGNORES_TOO
+
+
+def grouped(warnings: Iterable[SettingProblem], file: str) -> Iterator[SettingProblem]:
+    """Yields one warning for each group, and then those that have none."""
+    groups: dict[str, list[SettingProblem]] = {}
+    for warning in warnings:
+        groups.setdefault(warning.group, []).append(warning)
+    for group, members in sorted(groups.items(), reverse=True):
+        if group and len(members) > 1:
+            why = f"{group}: {', '.join(member.key for member in members)}"
+            yield SettingProblem(origin=file, key=f"{len(members)} keys", why=why, is_warning=True)
+        else:
+            yield from members
 
 
 def check_unsupported(reader: Reader, key: str, protocols: Collection[SecurityProtocol]) -> None:
@@ -155,10 +191,12 @@ def check_unknown(
         reader.unknown(key, suggestion, role)
     elif _belongs_to_other_program(key, known_keys):
         reader.warn_unused(
-            key, f"this key has a prefix that Kafka does not use; it has no effect on this {role}"
+            key,
+            f"this key has a prefix that Kafka does not use; it has no effect on this {role}",
+            _KAFKA_IGNORES_TOO,
         )
     elif suggestion is None or reader.given(suggestion):
-        reader.warn_unused(key, f"a {role} has no such key, so it is ignored, as in Kafka")
+        reader.warn_unused(key, f"a {role} has no such key, so it is ignored, as in Kafka", _group_of(key))
     elif suggestion in protective:
         reader.unknown(key, suggestion, role)
     else:

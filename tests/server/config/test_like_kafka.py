@@ -127,3 +127,30 @@ def test_wildcard_bootstrap_server_gets_a_warning(server):
 
     assert config.bootstrap_servers[1].host in ("localhost", "::1")
     assert warning.why.startswith(f"{server.removeprefix('C://')} is a wildcard address")
+
+
+def test_keys_that_a_kafka_controller_ignores_too_share_one_warning():
+    harmless = [
+        "offsets.topic.num.partitions",
+        "sasl.mechanism.inter.broker.protocol",
+        "inter.broker.protocol.version",
+        "vendor.license",
+        "listener.name.data.ssl.client.auth",
+    ]
+    applied_by_kafka = [
+        "socket.request.max.bytes",
+        "queued.max.request.bytes",
+        "metric.reporters",
+        "client.quota.callback.class",
+        "listener.name.c.ssl.client.auth",
+        "listener.name.c.ssl.client.auht",
+        "listener.name.typo.ssl.client.auth",
+    ]
+    keys = [*harmless, *applied_by_kafka, "num.io.threads", "socket.send.buffer.bytes"]
+    lines = " ".join(f"{key}=none" for key in keys)
+
+    _, warnings = load(f"{CONTROLLER} listener.security.protocol.map=C:PLAINTEXT,DATA:PLAINTEXT {lines}")
+
+    assert [warning.key for warning in warnings] == ["2 keys", "5 keys", *applied_by_kafka]
+    assert warnings[0].why.endswith("threads and buffers: num.io.threads, socket.send.buffer.bytes")
+    assert warnings[1].why == f"ignored, as on a Kafka controller: {', '.join(harmless)}"
