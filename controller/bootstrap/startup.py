@@ -73,7 +73,11 @@ async def bootstrap_directory(
     if veto := _configuration_veto(config, own_report, bound):
         own_report = attrs.evolve(own_report, state=State.VETO, reason=veto)
     bootstrap = Bootstrap(
-        own_report, rng, config.bootstrap_servers, has_static_list=directory.has_static_list
+        own_report,
+        rng,
+        config.bootstrap_servers,
+        has_static_list=directory.has_static_list,
+        default_id=config.default_cluster_id,
     )
     service = WaitingService(config, bootstrap)
     peers = PeerQueries(config, certificates.client_security())

@@ -9,7 +9,7 @@ same, so this causes a warning and nothing else. The warning lasts until the quo
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from quorate.controller.config import ControllerConfig
+from quorate.controller.config import KAFKA_IMAGE_CLUSTER_ID, ControllerConfig
 from quorate.controller.findings import HealthProblem
 from quorate.controller.wording import listed
 from quorate.metadata.ids import is_quorum_of, split_quorum_name
@@ -25,8 +25,6 @@ FORGET_AFTER_MS: Final = 120_000
 MAX_BROKERS: Final = 100
 _MAX_CLUSTERS_SHOWN: Final = 3
 _MAX_ID_CHARACTERS: Final = 64
-_KAFKA_IMAGE_ID: Final = "5L6g3nShT-eMCtK--X86sw"
-"""The cluster id that Apache Kafka's container image uses if CLUSTER_ID is not set."""
 _RUNBOOK: Final = 'follow "If all controllers lose their disks" in docs/recovery-reference.md'
 
 
@@ -101,6 +99,14 @@ class BootstrapWarnings:
                 f"quorum has formed, remove {CLUSTER_ID_KEY} or {VOTERS_KEY}, and restart the controllers in turn "
                 "(docs/deploy.md).",
             )
+        elif self._would_repeat_default_id():
+            yield HealthProblem(
+                "configured cluster id",
+                f"Controller {self._config.node_id} can still bootstrap a quorum with the default id of Kafka's image. "
+                "If all controllers lose their disks, brokers may follow a new, empty quorum and lose their topics. "
+                f"Set CLUSTER_ID={self._cluster_id} and BOOTSTRAP_QUORUM=false, and restart the controllers in turn "
+                "(docs/containers.md).",
+            )
         if has_brokers and log_age_ms >= NEW_QUORUM_MS:
             return
         brokers: dict[str, list[int]] = {}
@@ -114,9 +120,14 @@ class BootstrapWarnings:
                 f"{listed(brokers[cluster_id])} of cluster {cluster_id!a}. {self._advice(cluster_id)}",
             )
 
+    def _would_repeat_default_id(self) -> bool:
+        config = self._config
+        may_create = bool(config.bootstrap_voters) and not config.cluster_id and not config.migration_enabled
+        return may_create and config.default_cluster_id == self._cluster_id
+
     def _advice(self, rejected_id: str) -> str:
         recovery = f"do not format or restart any broker, and {_RUNBOOK}"
-        if rejected_id == _KAFKA_IMAGE_ID:
+        if rejected_id == KAFKA_IMAGE_CLUSTER_ID:
             return (
                 "That is the default id of Kafka's container image, so CLUSTER_ID is probably not set. If those "
                 f"brokers have served before, {recovery}. Only if they have never served: recreate them with "

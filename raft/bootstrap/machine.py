@@ -86,12 +86,15 @@ class Bootstrap:
         servers: Sequence[Address] = (),
         *,
         has_static_list: bool = False,
+        default_id: str | None = None,
     ) -> None:
         """`own` is EMPTY or a VETO. `servers` are further addresses at which a controller may be running.
         `has_static_list`: the listed voters are those of controller.quorum.voters.
+        A new quorum gets the cluster id that `own` requires, or else `default_id`, or else a random one.
         """
         self._has_static_list = has_static_list
         self._voters_key = STATIC_VOTERS_KEY if has_static_list else VOTERS_KEY
+        self._default_id = default_id
         self._own = own
         self._rng = rng
         self._listed = {voter.address: voter.id for voter in own.listed_voters}
@@ -193,7 +196,7 @@ class Bootstrap:
         if voters != previous:
             self._unconfirmed = voters
             return ASK_AGAIN
-        cluster_id = self._own.quorum_name or uuid_to_text(random_uuid(self._rng))
+        cluster_id = self._own.quorum_name or self._default_id or uuid_to_text(random_uuid(self._rng))
         return Format(quorum_name=cluster_id, initial_voters=voters, creates_quorum=True)
 
     def _unresponsive_addresses(self, answers: Answers) -> Iterator[str]:

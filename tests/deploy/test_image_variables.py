@@ -28,6 +28,12 @@ KAFKA = {
     "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
     "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093,3@c:9093",
 }
+DYNAMIC = KAFKA | {
+    "KAFKA_CONTROLLER_QUORUM_VOTERS": "",
+    "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS": "a:9093,b:9093",
+}
+FIRST, SECOND = "1@a:9093:AAECAwQFBgcICQoLDA0ODw", "2@[::2]:9093:EBESExQVFhcYGRobHB0eHw"
+OWN_TLS = "KAFKA_LISTENER_NAME_CONTROLLER_SSL"
 ZOO = {"ZOO_MY_ID": "2", "ZOO_SERVERS": "server.1=a:2888:3888 server.2=b:2888:3888\nserver.3=c:2888:3888"}
 
 
@@ -107,7 +113,7 @@ def test_underscores_follow_the_rule_of_kafkas_image() -> None:
     assert key_of("KAFKA_A_B__C___D____E") == "a.b_c-d-.e"
 
 
-def test_static_voters_become_a_dynamic_quorum_without_a_default_cluster_id(container, capsys) -> None:
+def test_static_voters_become_a_dynamic_quorum_that_requires_no_cluster_id(container, capsys) -> None:
     unrelated = {
         "KAFKA_HEAP_OPTS": "-Xmx1g",
         "KAFKA_PORT": "tcp://10.0.0.1:9092",
@@ -121,6 +127,7 @@ def test_static_voters_become_a_dynamic_quorum_without_a_default_cluster_id(cont
     assert config.advertised_listeners[0].host == "b"
     assert config.auto_join
     assert (config.cluster_id, config.bootstrap_cluster_id) == (None, None)
+    assert config.default_cluster_id == "5L6g3nShT-eMCtK--X86sw"
     assert config.metadata_log_dir == container.root / "var/lib/quorate/controller"
     assert capsys.readouterr().err == ""
 
@@ -173,6 +180,13 @@ def test_variables_override_server_properties_and_name_secret_files(container) -
         (KAFKA, "KAFKA_SSL_KEY_PASSWORD", "hunter2\\u"),
         (KAFKA, "KAFKA_SSL_KEY_CREDENTIALS", "hunter2"),
         (KAFKA, "KAFKA_AUTHORIZER_CLASS", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        (KAFKA, "KAFKA_OPTS", "-Dorg.apache.kafka.disallowed.login.modules=hunter2"),
+        (KAFKA, "KAFKA_CONFLUENTIAL_SSL_KEY", "hunter2"),
+        (KAFKA, f"{OWN_TLS}_KEY_CREDENTIALS", "hunter2"),
+        (KAFKA | {f"{OWN_TLS}_KEYSTORE_LOCATION": ""}, f"{OWN_TLS}_KEYSTORE_FILENAME", "a.jks"),
+        (KAFKA | {f"{OWN_TLS}_KEYSTORE_LOCATION": "/a"}, f"{OWN_TLS}_TRUSTSTORE_FILENAME", "b.jks"),
+        (KAFKA | {"KAFKA_SSL_TRUSTSTORE_LOCATION": "/a"}, f"{OWN_TLS}_TRUSTSTORE_FILENAME", "b.jks"),
+        (KAFKA | {"KAFKA_SSL_KEYSTORE_LOCATION": "/a"}, "KAFKA_CFG_SSL_KEYSTORE_FILENAME", "a.jks"),
         (KAFKA, "KAFKA_CFG_LOG_DIRS", "/elsewhere"),
         (KAFKA, "KAFKA_CONTROLLER_QUORUM_VOTERS", "a:9093"),
         (KAFKA, "BOOTSTRAP_QUORUM", "no"),
@@ -523,3 +537,106 @@ def test_a_server_with_a_directory_stays_on_loopback_and_rejects_peers(container
 def test_a_variable_names_the_release_of_a_new_cluster(container, release, level):
     config = container.load(KAFKA | {"QUORATE_BOOTSTRAP_RELEASE_VERSION": release})
     assert config.first_metadata_version == level
+
+
+@pytest.mark.parametrize(
+    "args",
+    [
+        "--initial-controllers {},{}",
+        "--initial-controllers={},{}",
+        "--init {},{}",
+        "-I {},{}",
+        "-I={},{}",
+        "-I{},{}",
+        '--initial-controllers "{}, {}"',
+        "--initial-controllers='{},{},'",
+        "'--initial-controllers {},{}'\r",
+        "  --initial-controllers \\\n  {},\n  {}\n",
+    ],
+)
+def test_initial_controllers_become_bootstrap_voters_without_their_directory_ids(container, args) -> None:
+    config = container.load(
+        DYNAMIC | {"STORAGE_FORMAT_ARGS": args.format(FIRST, SECOND), "CLUSTER_ID": CLUSTER_ID}
+    )
+
+    assert list(map(str, config.bootstrap_voters)) == ["1@a:9093", "2@[::2]:9093"]
+    assert (config.bootstrap_cluster_id, config.auto_join) == (CLUSTER_ID, True)
+    assert list(map(str, config.bootstrap_servers)) == ["a:9093", "b:9093"]
+    assert not config.metadata_log_dir.exists()
+
+
+@pytest.mark.parametrize(
+    ("args", "named"),
+    [
+        ("--standalone", "--standalone"),
+        ("-s", "--standalone"),
+        ("-N", "--no-initial-controllers"),
+        (f"-gI {FIRST}", "--ignore-formatted"),
+        (f"-I {FIRST} -r3.9", "--release-version"),
+        (f"--feature=group.version=1 -I {FIRST}", "--feature"),
+        ("--add-scram 'SCRAM-SHA-256=[name=a,password=b hunter2]'", "--add-scram"),
+        ("-SSCRAM-SHA-256=[name=a,password=hunter2]", "--add-scram"),
+        ("--token=hunter2", "--token"),
+        (f"--i={FIRST}", "--i"),
+        ("@hunter2", "no option"),
+        ("-I 1@a:9093", "--initial-controllers needs"),
+        ("--initial-controllers", "--initial-controllers needs"),
+    ],
+)
+def test_other_format_options_stop_only_the_start_of_an_empty_directory(container, args, named) -> None:
+    variables = DYNAMIC | {"STORAGE_FORMAT_ARGS": args}
+
+    with pytest.raises(ExplainedError, match=f"STORAGE_FORMAT_ARGS\n.* {named}\\b") as raised:
+        container.load(variables)
+
+    assert "hunter2" not in raised.value.text()
+    container.load(variables, "storage", "format", container.default_command[2])
+    container.mount("var/lib/quorate/controller/meta.properties", OWN_META)
+    container.load(variables)
+
+
+def test_the_successor_of_a_kafka_voter_ignores_its_format_options(container) -> None:
+    container.mount("var/lib/kafka/data/meta.properties", KAFKA_META)
+
+    config = container.load(DYNAMIC | {"STORAGE_FORMAT_ARGS": f"-g -I {FIRST},{SECOND}"})
+
+    assert (config.bootstrap_voters, config.static_voters) == ((), ())
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"KAFKA_CONFLUENT_METADATA_SSL_TRUSTSTORE_PASSWORD": "hunter2"},
+        {f"{OWN_TLS}_KEYSTORE_FILENAME": "a.jks", f"{OWN_TLS}_KEYSTORE_LOCATION": "/a.jks"},
+        {f"{OWN_TLS}_TRUSTSTORE_CREDENTIALS": "hunter2", f"{OWN_TLS}_TRUSTSTORE_PASSWORD": "hunter2"},
+        {f"{OWN_TLS}_KEY_CREDENTIALS": "hunter2", f"{OWN_TLS}_KEY_PASSWORD": "hunter2"},
+        {f"{OWN_TLS}_KEY_CREDENTIALS": "hunter2", f"{OWN_TLS}_KEYSTORE_PASSWORD": "hunter2"},
+        {"KAFKA_SSL_KEYSTORE_CREDENTIALS": "hunter2", "KAFKA_SSL_KEYSTORE_PASSWORD": "hunter2"},
+        {"KAFKA_OPTS": "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=https://hunter2.invalid"},
+        {"KAFKA_OPTS": "-Dorg.apache.kafka.sasl.oauthbearer.allowed.files=/hunter2"},
+    ],
+)
+def test_a_security_variable_that_protects_nothing_only_gets_a_warning(container, capsys, variables) -> None:
+    container.load(KAFKA | variables)
+
+    warnings = capsys.readouterr().err
+    assert next(iter(variables)) in warnings
+    assert "hunter2" not in warnings
+
+
+def test_a_stores_file_name_overrides_its_location_only_if_the_file_exists(container) -> None:
+    variables = KAFKA | {"KAFKA_SSL_KEYSTORE_FILENAME": "a.jks", "KAFKA_SSL_KEYSTORE_LOCATION": "/b.jks"}
+
+    def location() -> str:
+        return files.read(Path(container.command(variables)[2])).texts["ssl.keystore.location"].value
+
+    assert location() == "/b.jks"
+    container.mount("etc/kafka/secrets/a.jks")
+    assert location() == "/etc/kafka/secrets/a.jks"
+
+
+def test_only_kafkas_way_of_configuring_a_container_has_a_default_cluster_id(container) -> None:
+    lines = [f'"{key_of(name)}" = "{value}"' for name, value in (KAFKA | {"KAFKA_LOG_DIR": "/data"}).items()]
+    container.mount(CONTROLLER_FILE, "\n".join(lines))
+
+    assert container.load(KAFKA).default_cluster_id is None

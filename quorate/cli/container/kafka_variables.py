@@ -6,9 +6,10 @@ rejects what that validation cannot see: security variables that name no Kafka k
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
+from quorate.cli.container.format_args import read_format_args
 from quorate.cli.container.variables import (
     DEFAULT,
     ENVIRONMENT,
@@ -17,7 +18,7 @@ from quorate.cli.container.variables import (
     rejected,
     without_service_links,
 )
-from quorate.controller.config import ControllerConfig
+from quorate.controller.config import KAFKA_IMAGE_CLUSTER_ID, ControllerConfig
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.configs.keys import base_name
 from quorate.network.addresses import canonical_voters
@@ -56,6 +57,14 @@ _PASSWORD_FILES: Final = {
     "KAFKA_SSL_KEYSTORE_CREDENTIALS": "ssl.keystore.password",
     "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
 }
+_REAL_SUFFIXES: Final = (
+    (".filename", ".location"),
+    (".credentials", ".password"),
+    ("ssl.key.credentials", "ssl.keystore.password"),  # Kafka's default for ssl.key.password
+)
+"""How the key of a `*_FILENAME` or `*_CREDENTIALS` variable ends, and how the key ends that Kafka reads instead."""
+_HARMLESS_FLAGS: Final = ("jute.maxbuffer", "org.apache.kafka.sasl.oauthbearer.allowed.")
+"""The JVM flags that only get a warning. A controller never uses OAuth, so a limit on its URLs protects nothing."""
 _BOOTSTRAP: Final = "BOOTSTRAP_QUORUM"
 _BITNAMI_ID_KEY: Final = "kraft.cluster.id"
 _LOG_LEVEL: Final = "KAFKA_LOG4J_ROOT_LOGLEVEL"
@@ -83,30 +92,21 @@ def controller_settings(
     mounted: Mapping[str, Text],
     default_directory: str,
     read_secret: Callable[[str], str],
+    has_file: Callable[[str], bool],
     successor_directory: Callable[[str, str], str | None],
+    would_format: Callable[[str], bool],
 ) -> RawSettings:
     """Returns a controller's settings. The variables override `mounted`, which is Kafka's server.properties.
 
     `successor_directory` gets the configured directory and the node id. If the node continues a Kafka voter, it
-    returns the directory to use.
+    returns the directory to use. `would_format` tells whether Kafka's image would now format the configured directory.
 
     Raises:
         InvalidSettings: a variable cannot be honored, and ignoring it would be unsafe.
     """
-    texts = dict(mounted)
-    from_files: dict[str, Text] = {}
-    for name, value in kafka_variables(environment).items():
-        text = property_text(name, value)
-        file_name = plain_value(environment, name)
-        if name not in _STORE_FILES | _PASSWORD_FILES:
-            texts[key_of(name)] = text
-        elif file_name and name in _STORE_FILES:
-            from_files[_STORE_FILES[name]] = Text(f"{SECRETS}/{file_name}", text.origin)
-        elif file_name:
-            from_files[_PASSWORD_FILES[name]] = Text(_password(name, file_name, read_secret), text.origin)
-    texts |= from_files
+    texts, superseded = _with_variables(mounted, environment, read_secret, has_file)
     texts = dict(overlay(RawSettings(file=ENVIRONMENT, texts=texts), environment, _INPUTS).texts)
-    if problems := list(_unsupported(environment, texts)):
+    if problems := list(_unsupported(environment, texts, superseded)):
         raise InvalidSettings(problems)
     for key in ("advertised.listeners", "controller.quorum.bootstrap.servers", *_DIRECTORY_KEYS):
         if not _value(texts, key):  # Compose passes an unset ${VARIABLE} as an empty one
@@ -121,9 +121,60 @@ def controller_settings(
     if directory is not None and directory != first:
         texts["metadata.log.dir"] = Text(directory, configured.origin)
     voters = texts.pop("controller.quorum.voters", None)
+    if directory is None:
+        format_args = read_format_args(environment)
+        if format_args.problems and would_format(first):
+            raise InvalidSettings(format_args.problems)
+        voters = voters if voters is not None and voters.value else format_args.voters
     if voters is not None and voters.value:
         texts = _quorum_defaults(voters, texts, is_successor=directory is not None) | texts
-    return _with_cluster_id(environment, texts)
+    warnings = _set_cluster_id(environment, texts)
+    if superseded:
+        why = "ignored, as on a Kafka controller, in favor of the stores' locations and passwords"
+        warnings.append(
+            SettingProblem(origin=ENVIRONMENT, key=", ".join(superseded), why=why, is_warning=True)
+        )
+    return RawSettings(
+        file=ENVIRONMENT, texts=texts, warnings=tuple(warnings), default_cluster_id=KAFKA_IMAGE_CLUSTER_ID
+    )
+
+
+def _with_variables(
+    mounted: Mapping[str, Text],
+    environment: Mapping[str, str],
+    read_secret: Callable[[str], str],
+    has_file: Callable[[str], bool],
+) -> tuple[dict[str, Text], list[str]]:
+    """Returns the mounted settings with those of the variables, and the names of the superseded variables."""
+    variables = kafka_variables(environment)
+    texts = dict(mounted) | {key_of(name): property_text(name, value) for name, value in variables.items()}
+    superseded = [name for name in variables if _is_superseded(name, environment, texts, has_file)]
+    for name in variables:
+        if name in superseded:
+            texts.pop(key_of(name), None)
+        elif name in _STORE_FILES | _PASSWORD_FILES:
+            origin, file_name = texts.pop(key_of(name)).origin, plain_value(environment, name)
+            if file_name and name in _STORE_FILES:
+                texts[_STORE_FILES[name]] = Text(f"{SECRETS}/{file_name}", origin)
+            elif file_name:
+                texts[_PASSWORD_FILES[name]] = Text(_password(name, file_name, read_secret), origin)
+    return texts, superseded
+
+
+def _is_superseded(
+    name: str, environment: Mapping[str, str], texts: Mapping[str, Text], has_file: Callable[[str], bool]
+) -> bool:
+    """Tells whether a `*_FILENAME` or `*_CREDENTIALS` variable is ignored, because its real key is set.
+
+    Kafka's images apply five of them, for brokers. Those are applied here too, if their file exists.
+    """
+    key, file_name = key_of(name), plain_value(environment, name)
+    if not file_name or not _SECURITY_VARIABLE.search(name) or name.startswith("KAFKA_CFG_"):
+        return False
+    if name in _STORE_FILES | _PASSWORD_FILES and has_file(f"{SECRETS}/{file_name}"):
+        return False
+    real_keys = (key.removesuffix(suffix) + real for suffix, real in _REAL_SUFFIXES if key.endswith(suffix))
+    return any(real in texts and texts[real].value for real in real_keys)
 
 
 def _password(name: str, file_name: str, read_secret: Callable[[str], str]) -> str:
@@ -134,8 +185,8 @@ def _password(name: str, file_name: str, read_secret: Callable[[str], str]) -> s
         raise InvalidSettings([rejected(name, why)]) from None
 
 
-def _with_cluster_id(environment: Mapping[str, str], texts: dict[str, Text]) -> RawSettings:
-    """Completes the settings with the cluster id, and with the permission to create a quorum that has it."""
+def _set_cluster_id(environment: Mapping[str, str], texts: dict[str, Text]) -> list[SettingProblem]:
+    """Adds the cluster id to `texts`, with the permission to create a quorum that has it. Returns the warnings."""
     bootstrap = plain_value(environment, _BOOTSTRAP, "true").lower()
     if bootstrap not in ("true", "false"):
         raise InvalidSettings([rejected(_BOOTSTRAP, "It must be true or false.")])
@@ -161,11 +212,11 @@ def _with_cluster_id(environment: Mapping[str, str], texts: dict[str, Text]) -> 
             warnings.append(
                 SettingProblem(origin=cluster_id.origin, key="cluster.id", why=why, is_warning=True)
             )
-    return RawSettings(file=ENVIRONMENT, texts=texts, warnings=tuple(warnings))
+    return warnings
 
 
 def _quorum_defaults(voters: Text, texts: Mapping[str, Text], *, is_successor: bool) -> dict[str, Text]:
-    """Returns the defaults for Kafka's static voters. Only a Kafka voter's successor keeps them static."""
+    """Returns the defaults for Kafka's static or initial voters. Only a Kafka voter's successor keeps them static."""
     entries = [entry.rpartition("@") for entry in canonical_voters(voters.cleaned.split(","))]
     addresses = {_canonical(node_id): address for node_id, _, address in entries}
     defaults = {
@@ -181,12 +232,14 @@ def _quorum_defaults(voters: Text, texts: Mapping[str, Text], *, is_successor: b
         defaults["advertised.listeners"] = Text(f"{listener}://{own_address}", voters.origin)
         if is_successor:
             defaults["controller.quorum.voters"] = defaults.pop("quorate.bootstrap.voters")
-        else:  # a static voter votes again after it lost its volume, so its replacement should too
+        else:  # in Kafka, such a voter votes again after it lost its volume
             defaults["controller.quorum.auto.join.enable"] = Text("true", voters.origin)
     return defaults
 
 
-def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> Iterator[SettingProblem]:
+def _unsupported(
+    environment: Mapping[str, str], texts: Mapping[str, Text], superseded: Collection[str]
+) -> Iterator[SettingProblem]:
     if "broker" in process_roles(RawSettings(file=ENVIRONMENT, texts=texts)):
         yield SettingProblem(
             origin=texts["process.roles"].origin,
@@ -199,6 +252,8 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
         key = key_of(name)
         if not value or name in _STORE_FILES | _PASSWORD_FILES or base_name(key) in known_keys:
             continue
+        if name in superseded or name.startswith("KAFKA_CONFLUENT_"):
+            continue
         if name.startswith("KAFKA_CFG_"):
             yield rejected(
                 name, f"Only Bitnami's image reads it. Rename it to {name.replace('_CFG', '', 1)}."
@@ -210,7 +265,7 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
     for flag in unused_jvm_flags(environment, remedy=""):
         if jaas_file.is_applied(flag, environment):
             continue
-        if flag.key != "jute.maxbuffer":  # all others configure security, or may hide such a flag
+        if not flag.key.startswith(_HARMLESS_FLAGS):  # all others configure security, or may hide such a flag
             yield rejected(
                 flag.origin,
                 f"{flag.key} has no effect without a JVM. Remove it, and use the keys in docs/security.md, "

@@ -33,6 +33,7 @@ from quorate.metadata.files import failing_storage
 from quorate.metadata.path_checks import exists, is_dir
 from quorate.metadata.system import mount_point
 from quorate.procedures.mixed_quorum.jmx_agent import container_advice
+from quorate.raft.log.layout import META_PROPERTIES
 from quorate.server.config import files, jaas_file
 from quorate.server.config.settings import InvalidSettings, Text
 
@@ -135,7 +136,12 @@ def _configure_controller(root: Path, args: Sequence[str]) -> None:
         mounted=files.read_properties(kafka_file) if os.path.lexists(kafka_file) else {},
         default_directory=str(_data_directory(root / CONTROLLER_DIRECTORY, official)),
         read_secret=lambda path: files.read_text(root / path.lstrip("/")),
+        has_file=lambda path: os.path.lexists(root / path.lstrip("/")),
         successor_directory=lambda directory, node_id: _successor_directory(directory, node_id, args),
+        would_format=lambda directory: (
+            args[:2] in (_CONTROLLER_START, _STORAGE_INFO)
+            and not os.path.lexists(Path(directory, META_PROPERTIES))
+        ),
     )
     files.substitute(root / CONTROLLER_FILE, settings)
     if not _SWAP_COMMANDS.isdisjoint(args):

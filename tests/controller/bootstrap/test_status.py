@@ -1,5 +1,6 @@
 """When `quorum status` warns about a configured cluster id, or about the brokers of another cluster."""
 
+import attrs
 import pytest
 
 from quorate.controller.bootstrap.status import FORGET_AFTER_MS, NEW_QUORUM_MS, BootstrapWarnings
@@ -7,11 +8,20 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.records.control import Endpoint
 from quorate.raft.core.voters import VoterSet, voter_entry
+from quorate.server.config.settings import RawSettings
 
 RECOVERY_ID = "abcdefghijklmnopqrstuA"
 
 
-def tracker(*, voters="1@localhost:9093", cluster_id="", is_recovered=False, servers="localhost:9093"):
+def tracker(
+    *,
+    voters="1@localhost:9093",
+    cluster_id="",
+    is_recovered=False,
+    servers="localhost:9093",
+    default_id=None,
+    more=(),
+):
     settings = {
         "process.roles": "controller",
         "node.id": "1",
@@ -22,7 +32,8 @@ def tracker(*, voters="1@localhost:9093", cluster_id="", is_recovered=False, ser
         "quorate.bootstrap.voters": voters,
         "quorate.bootstrap.cluster.id": cluster_id,
     }
-    return BootstrapWarnings(ControllerConfig.of(settings), "new", is_recovered=is_recovered)
+    raw = attrs.evolve(RawSettings.of(settings | dict(more)), default_cluster_id=default_id)
+    return BootstrapWarnings(ControllerConfig.from_raw(raw)[0], "new", is_recovered=is_recovered)
 
 
 def texts(warnings, now_ms=0, *, log_age_ms=0, has_brokers=False):
@@ -36,6 +47,14 @@ def test_a_configured_id_is_reported_only_while_bootstrapping_is_on():
 
     assert "remove quorate.bootstrap.cluster.id" in text
     assert texts(tracker(cluster_id="new", voters="")) == texts(tracker()) == []
+
+
+def test_the_images_default_id_is_reported_while_a_new_quorum_would_get_it_again():
+    (text,) = texts(tracker(default_id="new"))
+
+    assert "Set CLUSTER_ID=new and BOOTSTRAP_QUORUM=false" in text
+    assert texts(tracker(default_id="other")) == texts(tracker(default_id="new", voters="")) == []
+    assert texts(tracker(default_id="new", more={"cluster.id": "new"})) == []
 
 
 def test_old_brokers_are_reported_while_they_fetch_from_a_new_quorum():

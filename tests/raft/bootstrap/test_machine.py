@@ -31,8 +31,8 @@ def member(node_id, name="old"):
     return Report(state=State.IN_QUORUM, node_id=node_id, quorum_name=name, initial_voters=INITIAL)
 
 
-def decide(own, *rounds, seed=1):
-    machine = Bootstrap(own, random.Random(seed), [SERVICE])
+def decide(own, *rounds, seed=1, default_id=None):
+    machine = Bootstrap(own, random.Random(seed), [SERVICE], default_id=default_id)
     for answers in rounds:
         machine.begin_round()
         decision = machine.end_round(answers)
@@ -44,6 +44,16 @@ def test_the_lowest_id_creates_a_quorum_of_all_listed_voters_with_a_generated_cl
 
     assert (first.creates_quorum, first.initial_voters) == (True, INITIAL)
     assert first.quorum_name != second.quorum_name
+
+
+def test_a_default_id_names_a_new_quorum_but_neither_limits_joining_nor_permits_creating():
+    configured = {address: attrs.evolve(report, quorum_name="own") for address, report in ALL_EMPTY.items()}
+    only_joins = empty(1, state=State.VETO, reason="only joins")
+
+    assert decide(empty(1), ALL_EMPTY, ALL_EMPTY, default_id="usual").quorum_name == "usual"
+    assert decide(configured[A], configured, configured, default_id="usual").quorum_name == "own"
+    assert decide(empty(1), {C: member(3)}, default_id="usual").quorum_name == "old"
+    assert "only joins" in decide(only_joins, ALL_EMPTY, ALL_EMPTY, default_id="usual").why
 
 
 @pytest.mark.parametrize("node_id", [2, 0], ids=["higher id", "not listed"])
