@@ -125,6 +125,8 @@ SHARED_NODE_IDS: Final = Observation("quorate.observed.shared.node.ids", _encode
 """The conflict of each id that both a controller and a broker use."""
 REFUSED_BROKERS: Final = Observation("quorate.observed.refused.brokers", _encode_texts, _decode_texts)
 """Why a broker's registration was rejected."""
+TOO_OLD: Final = "The broker is too old"
+"""A part of that reason, if the broker does not support the cluster's metadata.version."""
 DELAYED_SHUTDOWNS: Final = Observation("quorate.observed.delayed.shutdowns", _encode_texts, _decode_texts)
 """What a stopping broker waits for."""
 EARLY_FENCING: Final = Observation("quorate.observed.early.fencing", _encode_texts, _decode_texts)

@@ -56,6 +56,10 @@ class Survey:
     unstored_min_isr: UnstoredMinIsr | None = None
     warnings: list[str] = attrs.Factory(list)
     """The warnings besides the quorum's."""
+    old_brokers: set[int] = attrs.Factory(set)
+    """The brokers that the active controller has recently rejected as too old."""
+    metadata_version: int | None = None
+    """It is read only if there are such brokers, or none at all."""
     is_from_log: bool = False
     has_topic_apis: bool = True
     """Whether `quorate topics` works with the same addresses."""

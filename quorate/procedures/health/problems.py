@@ -9,7 +9,7 @@ from quorate.admin.client.quorum_health import UNREACHABLE_REMEDY
 from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.wording import first_names, node_names, plural
 from quorate.metadata.printable import Lines
-from quorate.procedures.health import lost_users
+from quorate.procedures.health import lost_users, old_brokers
 from quorate.procedures.health.causes import Cause, Damage, Diagnosis
 from quorate.procedures.health.findings import Survey
 from quorate.procedures.health.topic_health import Condition
@@ -56,8 +56,10 @@ def problems_of(survey: Survey) -> list[Problem]:
     problems = [*_quorum_problem(survey)]
     if diagnosis := survey.diagnosis:
         if not diagnosis.probes and Fact.BROKERS not in survey.unchecked:
-            remedy = "start the brokers. If they are running, check their controller.quorum.bootstrap.servers"
-            problems.append(Problem("brokers", "No broker is registered.", _brokers_command(survey), remedy))
+            remedy, causes = old_brokers.remedy_without_brokers(survey), [*old_brokers.causes(survey)]
+            problems.append(
+                Problem("brokers", "No broker is registered.", _brokers_command(survey), remedy, causes)
+            )
         problems += [
             _problem(survey, diagnosis, cause, diagnosis.damage[cause])
             for cause in Cause

@@ -7,6 +7,7 @@ from quorate.cli.commands.cluster.ok_to_stop import ok_to_stop
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import Refused, Unhealthy
+from quorate.procedures.health.old_brokers import add_old_brokers
 from quorate.procedures.health.problems import problems_of, unreachable_nodes
 from quorate.procedures.health.risks import add_risks
 from quorate.procedures.health.survey import survey_cluster
@@ -43,6 +44,7 @@ async def health(session: CommandSession) -> None:
     survey = await survey_cluster(reader)
     if survey.quorum is not None:
         check_reachable(survey.quorum)
+    await add_old_brokers(session, survey)
     await add_risks(reader, survey)
     problems = problems_of(survey)
     session.printer.show(report.document(survey, problems), *report.lines(survey, problems))

@@ -1,0 +1,73 @@
+"""`cluster health` names the cause when the cluster's metadata.version keeps a broker from joining."""
+
+import uuid
+
+import pytest
+
+from quorate.controller.config import RELEASE_KEY
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.brokers import BrokerRegistrationRequest, Feature, Listener
+from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
+from tests.controller.bootstrap.controllers import TIMEOUT_MS, controllers
+from tests.procedures.mixed_quorum.described_kafka import run_beside
+from tests.rigs.ports import free_port
+
+pytestmark = pytest.mark.e2e
+
+NEEDED = "At metadata.version 33 (4.4-IV2), brokers need Kafka 4.4 or newer."
+REJECTED = "The controller has rejected broker 7 as too old."
+
+
+async def register(cluster, broker_id, *, newest):
+    levels = {name: newest if name == METADATA_VERSION else 2 for name in SUPPORTED}
+    request = BrokerRegistrationRequest(
+        broker_id=broker_id,
+        cluster_id=cluster.meta(1).cluster_id,
+        incarnation_id=uuid.uuid4(),
+        listeners=(Listener(name="DATA", host="127.0.0.1", port=free_port(), security_protocol=0),),
+        features=tuple(
+            Feature(name=name, min_supported_version=0, max_supported_version=level)
+            for name, level in levels.items()
+        ),
+        log_dirs=(uuid.uuid4(),),
+    )
+    async with cluster.client(1) as client:
+        return (await client.call_controller(request, TIMEOUT_MS)).error_code
+
+
+async def health(run, cluster):
+    ran = await run_beside(run, "cluster", "health", "--bootstrap", cluster.addresses[1])
+    return " ".join(ran.out.split())
+
+
+async def test_health_names_the_release_that_brokers_need_and_the_rejected_ones(tmp_path, run):
+    async with controllers(tmp_path, voters=(1,)) as cluster:
+        cluster.start(1)
+        await cluster.until_listening(1)
+        await cluster.voters()
+        report = await health(run, cluster)
+        assert f"No broker is registered. - {NEEDED}" in report
+        assert "If they are older, upgrade Kafka" in report
+
+        assert await register(cluster, 7, newest=21) is ErrorCode.unsupported_version
+        report = await health(run, cluster)
+        assert f"No broker is registered. - {REJECTED} - {NEEDED}" in report
+        assert RELEASE_KEY in report
+        assert "bootstrap.servers" not in report
+
+        assert await register(cluster, 8, newest=33) is ErrorCode.none
+        report = await health(run, cluster)
+        assert f"Warning: {REJECTED} {NEEDED}" in report
+        assert RELEASE_KEY not in report
+
+
+async def test_health_blames_no_release_if_all_supported_ones_can_join(tmp_path, run):
+    async with controllers(tmp_path, voters=(1,), settings={RELEASE_KEY: "3.9"}) as cluster:
+        cluster.start(1)
+        await cluster.until_listening(1)
+        await cluster.voters()
+
+        report = await health(run, cluster)
+
+        assert "check their controller.quorum.bootstrap.servers" in report
+        assert "Kafka" not in report
