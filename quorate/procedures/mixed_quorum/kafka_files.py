@@ -158,10 +158,13 @@ class WrittenFile:
     warnings: Sequence[str]
     problems: Sequence[str]
     """Why the controller would not start on this machine."""
+    broker_file: pathlib.Path | None = None
+    """The file with which a node in combined mode continues as a plain broker."""
 
     def document(self) -> dict[str, Any]:
         return {
             "from": str(self.source),
+            "broker_file": None if self.broker_file is None else str(self.broker_file),
             "changed": [{"key": key, "value": value} for key, value in self.changed.items()],
             "dropped": [
                 {"key": key, "line": self.lines[key], "why": why} for key, why in self.dropped.items()
@@ -442,7 +445,7 @@ def _problems(saved: Saved) -> list[str]:
 
 def _create(path: pathlib.Path, content: str) -> None:
     try:
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _OWNER_ONLY)
+        create_private_file(path, content.encode())
     except FileExistsError:
         raise Refused(
             "The controller's file exists already.",
@@ -450,5 +453,9 @@ def _create(path: pathlib.Path, content: str) -> None:
             why="--write-from never overwrites a file",
             remedy="name a new file for the Quorate controller",
         ) from None
-    with open(descriptor, "w", encoding="utf-8") as file:
+
+
+def create_private_file(path: pathlib.Path, content: bytes) -> None:
+    """Creates a file that only its owner can read. Raises FileExistsError if the name is taken."""
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _OWNER_ONLY), "wb") as file:
         file.write(content)

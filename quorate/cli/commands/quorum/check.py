@@ -27,6 +27,7 @@ from quorate.metadata.explained import ExplainedError, error_text
 from quorate.metadata.ownership import Owner, give
 from quorate.metadata.printable import printable_message
 from quorate.network.addresses import SecurityProtocol, parse_server
+from quorate.procedures.mixed_quorum.broker_half import broker_content, broker_path, write_broker_file
 from quorate.procedures.mixed_quorum.file_check import ControllerFile, Verdict, check_file, load_file
 from quorate.procedures.mixed_quorum.kafka_files import (
     ControllerLocation,
@@ -58,7 +59,8 @@ WriteFromOption = Annotated[
     typer.Option(
         "--write-from",
         metavar="FILE",
-        help="First generate CONFIG from this Kafka controller configuration, unless CONFIG exists.",
+        help="First generate CONFIG from this Kafka controller configuration, unless CONFIG exists. "
+        "For a node in combined mode, also write kafka-broker-ID.properties beside it.",
     ),
 ]
 NodeIdOption = Annotated[
@@ -166,6 +168,8 @@ def _write(
     ask for those are in that file. `--write-only` prepares a recovery or a replacement, so its quorum is dynamic.
     """
     location = attrs.evolve(location, is_static=not write_only and kafka.has_static_log())
+    is_combined = "broker" in kafka.listed("process.roles") and bool(location.addresses)
+    broker_half = broker_content(kafka, location.addresses[0]) if is_combined else None
     written = write_from(kafka, config, location, accepted)
     is_derived = written.lacks_host or "advertised.listeners" in written.changed
     may_be_static = "controller.quorum.voters" in kafka.written and not write_only
@@ -181,7 +185,16 @@ def _write(
     printer.warn(_assumption_warnings(kafka, written, location))
     if write_only:  # otherwise the check reports them
         printer.warn(f"the controller would not start here: {problem}" for problem in written.problems)
-    return written
+    if broker_half is None:
+        return written
+    path = broker_path(kafka, config)
+    if not write_broker_file(path, broker_half):
+        why = f"{path} exists, and has other content"
+        printer.warn([f"the broker's file was not written: {why}. Move it, delete {config}, and repeat"])
+        return written
+    if owner := kafka.owner():
+        give(path, owner)
+    return attrs.evolve(written, broker_file=path)
 
 
 def _assumption_warnings(
@@ -323,6 +336,9 @@ def _written_lines(config: pathlib.Path, written: WrittenFile, owner: Owner | No
     for why, keys in keys_by_reason.items():
         yield f"  dropped {', '.join(keys)}: {why}"
     yield from unit_advice(config, written.directory, owner)
+    if written.broker_file is not None:
+        yield f"Wrote {written.broker_file}, which only its owner can read."
+        yield "  Once the Kafka node is no longer a voter, restart it with this file."
     yield ""
 
 
