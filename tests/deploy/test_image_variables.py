@@ -15,6 +15,8 @@ from quorate.ensemble.config.assumed_id import ASSUMED_IDS, write_assumed_id
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.files import RealFiles
+from quorate.raft.log.identity import read_meta
 from quorate.server.config import files
 
 CLUSTER_ID = "7n8XvgPdowKSvhuEh8JPiA"
@@ -271,6 +273,7 @@ def test_a_successor_whose_log_was_set_aside_can_be_formatted(container, directo
 
         assert container.starts(variables, *format_args) == (stage == "retired")
     assert "static.voters=1,2,3" in (container.root / directory / "quorate-2/meta.properties").read_text()
+    assert not read_meta(RealFiles(), container.root / directory / "quorate-2").may_create_quorum
     assert container.starts(variables)
 
 

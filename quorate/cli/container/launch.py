@@ -35,7 +35,7 @@ from quorate.metadata.system import mount_point
 from quorate.procedures.mixed_quorum.jmx_agent import container_advice
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.server.config import files, jaas_file
-from quorate.server.config.settings import InvalidSettings, Text
+from quorate.server.config.settings import InvalidSettings, RawSettings, Text
 
 CONTROLLER_FILE: Final = "etc/quorate/controller.toml"
 MEMBER_FILE: Final = "etc/quorate/zoo.cfg"
@@ -44,6 +44,7 @@ _SWAP_COMMANDS: Final = frozenset({"check-controller", "take-over", "start", "ha
 """Only these get a successor's directory while Kafka can start. A format or restore there would add a second voter."""
 _CONTROLLER_START: Final = ["controller", "start"]
 _MEMBER_START: Final = ["zookeeper", "start"]
+_STORAGE_FORMAT: Final = ["storage", "format"]
 _STORAGE_INFO: Final = ["storage", "info"]
 _LOOPBACK_WARNING: Final = (
     "this server listens only on the container's loopback address, which a published port does not reach. "
@@ -72,7 +73,11 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
     if args == _CONTROLLER_START:
         args = [*args, str(controller_file)]
     if str(controller_file) in args and not os.path.lexists(controller_file) and _describes_controller(root):
-        _configure_controller(root, args)
+        settings = _configure_controller(root, args)
+        if args[:2] == _STORAGE_FORMAT and "controller.quorum.voters" in settings.texts:
+            args.insert(
+                2, "--no-initial-controllers"
+            )  # only a successor keeps that key, and its quorum exists
     elif str(member_file) in args and not os.path.lexists(member_file) and _describes_member(root):
         args[args.index(str(member_file))] = str(_configure_member(root))
         if args[:2] not in (_MEMBER_START, _STORAGE_INFO):
@@ -125,7 +130,7 @@ def _describes_member(root: Path) -> bool:
     return bool(zookeeper.zookeeper_variables(os.environ)) or _mounted_zoo_cfg(root) is not None
 
 
-def _configure_controller(root: Path, args: Sequence[str]) -> None:
+def _configure_controller(root: Path, args: Sequence[str]) -> RawSettings:
     kafka_file = root / _KAFKA_FILE
     official = default_kafka_directory(root)
     if _SWAP_COMMANDS.isdisjoint(args) and not is_taken_over(official):
@@ -146,6 +151,7 @@ def _configure_controller(root: Path, args: Sequence[str]) -> None:
     files.substitute(root / CONTROLLER_FILE, settings)
     if not _SWAP_COMMANDS.isdisjoint(args):
         warn(container_advice(os.environ, settings.texts))
+    return settings
 
 
 def _successor_directory(configured: str, node_id: str, args: Sequence[str]) -> str | None:
