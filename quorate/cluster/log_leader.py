@@ -51,6 +51,7 @@ class Leader:
     epoch: Epoch
     cluster_id: str
     is_kafka: bool
+    node_id: int = -1
     is_member: bool = False
     """Whether the leader is a member of a ZooKeeper ensemble."""
     high_watermark: int
@@ -193,6 +194,7 @@ async def find_leader(session: Access) -> Leader:
     return Leader(
         session=session,
         address=address,
+        node_id=partition.leader_id,
         epoch=Epoch(partition.leader_epoch),
         cluster_id=await session.cluster_id() or "",
         is_kafka=versions.is_from_kafka_controller,

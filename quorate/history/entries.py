@@ -34,6 +34,8 @@ class Entry:
     verb: str
     values: list[Value]
     more_partitions: int = 0
+    key: Any = attrs.field(default=None, kw_only=True, eq=False)
+    """The key of the subject, as in `Change`."""
 
     def document(self) -> dict[str, Any]:
         return {
@@ -68,7 +70,7 @@ def entry_of(change: Change, before: State, after: State) -> Entry:
             for index, old, new in changed[:_MAX_PARTITIONS]
             for name, a, b in partition_differences(old, new)
         ]
-        return Entry(kind, key, change.verb, values, max(0, len(changed) - _MAX_PARTITIONS))
+        return Entry(kind, key, change.verb, values, max(0, len(changed) - _MAX_PARTITIONS), key=key)
     first, second = _fields(before, kind, key), _fields(after, kind, key)
     values = [(name, first.get(name), second.get(name)) for name in {**first, **second}]
     values = [value for value in values if value[1] != value[2]]
@@ -77,7 +79,7 @@ def entry_of(change: Change, before: State, after: State) -> Entry:
             (name, _hidden(a), _hidden(b)) if is_secret_config(key[0], name) else (name, a, b)
             for name, a, b in sorted(values)
         ]
-    return Entry(kind, _name(kind, key), change.verb, values)
+    return Entry(kind, _name(kind, key), change.verb, values, key=key)
 
 
 def _name(kind: str, key: Any) -> str:
@@ -116,7 +118,9 @@ def differences(earlier: MetadataImage, later: MetadataImage) -> Iterator[Entry]
         change = change_of(before, after, kind, key) or Change(kind, key, "changed", "", frozenset())
         yield entry_of(change, before, after)
     old, new = set(earlier.credentials.users()), set(later.credentials.users())
-    yield from (Entry("user", name, "added" if name in new else "removed", []) for name in sorted(old ^ new))
+    yield from (
+        Entry("user", name, "added" if name in new else "removed", [], key=name) for name in sorted(old ^ new)
+    )
 
 
 def _different_subjects(before: State, after: State) -> Iterator[Subject]:

@@ -6,7 +6,12 @@ from typing import Any, Final, NamedTuple
 
 from quorate.metadata.command_errors import option_value
 
-_FORMS: Final = "give an offset, or a time such as 09:55 (today), '2026-03-02 09:55' or 2026-03-02T08:55:30Z"
+FORMS: Final = (
+    "give an offset, a time before now such as 10m, 2h or 3d, or a time such as\n"
+    "09:55 (today), '2026-03-02 09:55' or 2026-03-02T08:55:30Z"
+)
+_AGO: Final = re.compile("".join(f"(?:([0-9]{{1,9}}){unit})?" for unit in "dhms"))
+_UNITS_MS: Final = (86_400_000, 3_600_000, 60_000, 1_000)
 _TIME: Final = re.compile(
     r"(?P<date>\d{4}-\d\d-\d\d)?"
     r"(?:(?(date)[ T])(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?)"
@@ -43,15 +48,24 @@ def local_time(time_ms: int) -> str:
 
 
 def parse_moment(option: str, text: str, now_ms: int) -> Moment:
-    """Parses an offset or an ISO 8601 time. A time without a zone is local, and one without a date is today's.
+    """Parses an offset, a time before now such as 1h30m, or an ISO 8601 time.
+
+    A time without a zone is local, and one without a date is today's.
 
     Raises:
         WrongUsage: the text is neither, or the time is impossible, ambiguous or in the future.
     """
     text = text.strip()
-    with option_value(option, _FORMS):
+    with option_value(option, FORMS):
         if re.fullmatch(r"0|[1-9][0-9]{0,18}", text):  # 0955 is a time that lacks its colon
             return Moment(offset=int(text))
+        if text and (ago := _AGO.fullmatch(text)):
+            time_ms = now_ms - sum(
+                int(count) * ms for count, ms in zip(ago.groups("0"), _UNITS_MS, strict=True)
+            )
+            if time_ms <= 0:
+                raise ValueError(f"{text} ago is before 1970")
+            return Moment(time_ms=time_ms)
         if not text or not (parts := _TIME.fullmatch(text)):
             raise ValueError(f"{text!r} is neither an offset nor a time")
         hour, rest, zone = parts["hour"] or "0", parts["rest"] or ":00", parts["zone"] or ""

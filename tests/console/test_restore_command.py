@@ -12,7 +12,7 @@ from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Pattern, Resource
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.image.configs import BROKER
-from quorate.procedures.undo.plan import THROTTLES, plan_restore
+from quorate.procedures.undo.plan import THROTTLES, NodeSettings, plan_restore
 from tests.history.logs import Log, config
 from tests.rigs.commands import call_main
 
@@ -78,8 +78,8 @@ def test_the_command_undoes_its_change_and_no_later_one_of_another_item(log, mon
     log.write(acl(log, principal="User:other"), quota(("user", "other")), config("orders-2", "flush.ms", "1"))
     selections, select = [], restore._Selectors.selection
 
-    def stop(*arguments):
-        selections.append(select(*arguments))
+    def stop(*arguments, **options):
+        selections.append(select(*arguments, **options))
         raise Refused("parsed")
 
     monkeypatch.setattr(restore._Selectors, "selection", stop)
@@ -90,8 +90,8 @@ def test_the_command_undoes_its_change_and_no_later_one_of_another_item(log, mon
     assert words[:4] == ["quorate", "history", "restore", f"--at={offset}"]
     window = log.history().window()
     before, now = window.steps[window.index_at(str(offset))].state.image, window.steps[-1].state.image
-    (step,) = plan_restore(before, now, selections[0], [{}]).steps
-    assert plan_restore(before, changed, selections[0], [{}]).steps == [step]
+    (step,) = plan_restore(before, now, selections[0], NodeSettings()).steps
+    assert plan_restore(before, changed, selections[0], NodeSettings()).steps == [step]
 
 
 @pytest.mark.parametrize(

@@ -35,6 +35,13 @@ def test_a_time_without_a_zone_is_local_and_is_shown_as_it_was_read(text, utc, s
     assert (moment, str(moment)) == (Moment(time_ms=ms(utc)), shown)
 
 
+@pytest.mark.parametrize(
+    ("text", "seconds"), [("10m", 600), ("2h", 7_200), ("3d", 259_200), ("1h30m", 5_400), ("90s", 90)]
+)
+def test_a_duration_is_a_time_before_now(text, seconds):
+    assert parse_moment("--at", text, NOW) == Moment(time_ms=NOW - seconds * 1000)
+
+
 def test_a_number_is_an_offset():
     assert str(parse_moment("--at", "0", NOW)) == "offset 0"
 
@@ -48,6 +55,8 @@ def test_a_number_is_an_offset():
         ("2026-10-25 02:30", "'2026-10-25 02:30:00+02:00' or '2026-10-25 02:30:00+01:00'"),
         ("10:00", "2026-11-03 10:00:00+01:00 is in the future"),
         ("0001-01-01", "year 1"),
+        ("99999d", "before 1970"),
+        *((text, "neither") for text in ("10M", "m", "-10m", "1.5h", "10 m", "30m1h")),
         *((text, "neither") for text in ("", "-5", "²", "ten", "03/02/2026", "2026-03-02+01:00", "9" * 30)),
         *((text, "neither") for text in ("0955", "2026-03-02 09.55", "2026-03-02 09-15", "00:15.30")),
     ],

@@ -21,13 +21,13 @@ from quorate.admin.client.config_losses import (
     losses,
     removal_losses,
     topic_losses,
+    topics_text,
 )
 from quorate.admin.client.configs import describe_request, node_configs_request
 from quorate.admin.client.impact import Impact
 from quorate.admin.client.reader import ClusterReader, NoSource
 from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.client.topic_batches import in_parts
-from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.configs.losses import LOSSES, UNCLEAN_ELECTION
 from quorate.metadata.errors import ErrorCode
@@ -127,12 +127,6 @@ async def broker_config_impact(session: Session, names: Sequence[str], changes: 
             *(f"{topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
         ]
     )
-
-
-def topics_text(topics: Collection[str]) -> str:
-    if not topics:
-        return "new topics"
-    return f"{'topic' if len(topics) == 1 else 'topics'} {first_names(sorted(topics))}"
 
 
 async def describe_topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _Topic], list[str]]:

@@ -6,6 +6,7 @@ import math
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
+from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource
 from quorate.metadata.configs.java_values import BLANKS, MAX_LONG, split_list, whole_number
 from quorate.metadata.configs.keys import TOPIC_KEYS
@@ -112,6 +113,12 @@ def losses(before: Values, after: Values) -> Iterator[str]:
             yield f"{key} becomes {loss.harmful}, so {loss.effect}"
         elif loss.policy and may_apply(key, after[POLICY], after[TIERED]):
             yield f"{key} falls from {_limit_text(before[key])} to {after[key]}, so {loss.effect}"
+
+
+def topics_text(topics: Collection[str]) -> str:
+    if not topics:
+        return "new topics"
+    return f"{'topic' if len(topics) == 1 else 'topics'} {first_names(sorted(topics))}"
 
 
 def _tiering_limits(before: Values, after: Values) -> list[str]:

@@ -14,9 +14,8 @@ from quorate.admin.client.config_impact import (
     cluster_defaults,
     describe_topics,
     layers_of,
-    topics_text,
 )
-from quorate.admin.client.config_losses import Values, broker_keys, inherited
+from quorate.admin.client.config_losses import Values, broker_keys, inherited, topics_text
 from quorate.admin.client.configs import described, node_configs_request
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts

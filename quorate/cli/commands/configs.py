@@ -9,6 +9,7 @@ import attrs
 import typer
 
 from quorate.admin.client.config_impact import broker_config_impact, topic_config_impact
+from quorate.admin.client.config_writes import write_configs
 from quorate.admin.client.configs import resources_request
 from quorate.admin.client.earlier_values import earlier_configs, node_addresses
 from quorate.admin.client.reader import ClusterReader, read_topic_names
@@ -355,31 +356,6 @@ async def _show_losses(
             await show_impact(session, partial(read_impact, session, names, changes))
 
 
-async def _send_alter_request(session: CommandSession, request: IncrementalAlterConfigsRequest) -> list[Any]:
-    """Sends the request, and returns the result of each resource.
-
-    A Kafka broker rejects another broker's configs, so those are sent again to the broker that they belong to.
-    """
-    results = []
-    for result in (await session.write(request)).responses:
-        entity = _Entity(ResourceType(result.resource_type), result.resource_name)
-        if result.error_code is ErrorCode.invalid_request and entity.type is ResourceType.BROKER:
-            view = await session.client.describe(session.timeout_ms)
-            if address := _address_of(entity, {str(node.id): node.address for node in view.nodes}):
-                broker_resources = [
-                    resource
-                    for resource in request.resources
-                    if (resource.resource_type, resource.resource_name) == (entity.type, entity.name)
-                ]
-                broker_request = attrs.evolve(request, resources=tuple(broker_resources))
-                results += (
-                    await session.client.call_at(address, broker_request, session.timeout_ms)
-                ).responses
-                continue
-        results.append(result)
-    return results
-
-
 async def _alter(
     session: CommandSession,
     entities: Sequence[_Entity],
@@ -400,7 +376,7 @@ async def _alter(
     earlier = await earlier_configs(session, resources, [change.name for change in changes])
     verb = "Could alter" if validate_only else "Altered"
     documents, lines, errors = [], [], []
-    for result in await _send_alter_request(session, request):
+    for result in (await write_configs(session, request)).responses:
         entity = _Entity(ResourceType(result.resource_type), result.resource_name)
         error = error_document(result.error_code, result.error_message)
         stored = earlier.get((entity.type, entity.name))

@@ -367,9 +367,22 @@ def _start_remedy(args: Sequence[str], role: str | None) -> str:
     return start_remedy(next(files, "CONFIG"), overrides, role, in_background="-daemon" in args)
 
 
+def _reject_split_time(command: Any, tokens: Sequence[Token]) -> None:
+    """Rejects a word after a time. It proposes no command, because the first word alone names another time."""
+    times = [name for param in command.params if param.metavar == "TIME|OFFSET" for name in param.opts]
+    for previous, token in itertools.pairwise(tokens):
+        if previous.name in times and not token.name:
+            raise Unparsable(
+                f"Unexpected argument {token.argv[0]!r} after the time of {previous.name}.",
+                remedy="put a time with spaces in quotation marks, such as '2026-03-02 13:47'\n"
+                "or '13:47 UTC'. Ten minutes ago is 10m",
+            )
+
+
 def _with_subject(ctx: Any, command: Any, tokens: list[Token]) -> list[Token]:
     """Turns adjacent positional arguments into the group's subject option: `create orders` gets --topic."""
     positions = [at for at, token in enumerate(tokens) if not token.name]
+    _reject_split_time(command, tokens)
     subject = _SUBJECTS.get(ctx.info_name or "", "--topic")
     option = next((param for param in command.params if subject in param.opts), None)
     if not positions or option is None:

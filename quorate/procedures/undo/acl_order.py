@@ -81,9 +81,17 @@ class AclStep(NamedTuple):
 
 
 def ordered_steps(
-    earlier: Set[Acl], current: Set[Acl], to_add: Collection[Acl], to_remove: Collection[Acl]
+    earlier: Set[Acl],
+    current: Set[Acl],
+    to_add: Collection[Acl],
+    to_remove: Collection[Acl],
+    *,
+    is_closed: bool = False,
 ) -> tuple[list[AclStep], dict[AclStep, Acl]]:
-    """Returns the safe steps in order, and each of the others with the changed ACL that makes it unsafe."""
+    """Returns the safe steps in order, and each of the others with the changed ACL that makes it unsafe.
+
+    `is_closed` means that allow.everyone.if.no.acl.found is false on all nodes.
+    """
     steps: list[AclStep] = []
     unsafe: dict[AclStep, Acl] = {}
     present = set(current)
@@ -105,7 +113,7 @@ def ordered_steps(
 
     def opened(acl: Acl) -> Acl | None:
         """A resource that loses its last ACL is open to all, with allow.everyone.if.no.acl.found."""
-        shared = missing.sharing(Scope.of(acl))
+        shared = () if is_closed else missing.sharing(Scope.of(acl))
         lost = (other for scope, others in shared if not staying.covers(scope) for other in others)
         return min(lost, key=attrs.astuple, default=None)
 

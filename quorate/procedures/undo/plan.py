@@ -9,53 +9,35 @@ import attrs
 from quorate.admin.client.config_losses import Values
 from quorate.admin.text.acl_text import acl_sentence
 from quorate.admin.text.wording import first_names
-from quorate.metadata.acls.permissions import Acl, Pattern, Permission, Resource
-from quorate.metadata.image.configs import TOPIC
+from quorate.metadata.acls.permissions import Acl, Permission, Resource
+from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.settings import QuotaKey
+from quorate.metadata.records.redaction import is_secret_config
 from quorate.procedures.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS
 from quorate.procedures.undo.acl_order import AclStep, ByScope, Scope, ordered_steps
+from quorate.procedures.undo.broker_defaults import can_restore, changed_defaults, default_risks
+from quorate.procedures.undo.selection import Selection, SingleChange
 from quorate.procedures.undo.topic_risks import topic_risks
 
-KINDS: Final = ("acls", "configs", "quotas")
 THROTTLES: Final = (LEADER_REPLICAS, FOLLOWER_REPLICAS)
-_OPEN: Final = "with allow.everyone.if.no.acl.found=true"
+ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"
 _ACCEPT: Final = "To restore it anyway, add --accept-risks"
-_ANOTHER_ID: Final = "the topic has another id now. To restore it anyway, name it with --topic"
+_ANOTHER_ID: Final = "the topic has another id now"
 
 
 @attrs.frozen(kw_only=True)
-class Selection:
-    """What to restore. All names are exact. `principals` narrows the selection to their ACLs."""
+class NodeSettings:
+    """What the nodes have told of their own configuration."""
 
-    everything: bool = False
-    resources: Collection[tuple[int, int, str]] = ()
-    """The type, pattern type and name of each resource. A literal topic also stands for its configs."""
-    principals: Collection[str] = ()
-    entities: Collection[QuotaKey] = ()
-    kinds: Collection[str] = KINDS
-    removes_added_acls: bool = False
-    accepts_risks: bool = False
-
-    def names_topic(self, name: str) -> bool:
-        return (Resource.TOPIC, Pattern.LITERAL, name) in self.resources
-
-    def has_acls(self) -> bool:
-        return "acls" in self.kinds and bool(self.everything or self.resources or self.principals)
-
-    def has_acl(self, acl: Acl) -> bool:
-        is_named = (acl.resource_type, acl.pattern_type, acl.resource_name) in self.resources
-        return (self.everything or is_named or not self.resources) and (
-            not self.principals or acl.principal in self.principals
-        )
-
-    def has_topic(self, name: str) -> bool:
-        return "configs" in self.kinds and not self.principals and (self.everything or self.names_topic(name))
-
-    def has_entity(self, entity: QuotaKey) -> bool:
-        return "quotas" in self.kinds and (
-            entity in self.entities or (self.everything and not self.principals)
-        )
+    defaults: Sequence[Values] = ()
+    """As for `topic_risks`."""
+    static: Mapping[str, Values] = attrs.Factory(dict)
+    """What a topic would inherit without any dynamic config, by the id of each broker that has told."""
+    allows_everyone: bool | None = None
+    """The active controller's allow.everyone.if.no.acl.found, or None if it is unknown."""
+    is_closed: bool = False
+    """Whether that key is known to be false on all brokers too, which decide on topics and groups."""
 
 
 type Changes = Mapping[str, tuple[Any, Any]]
@@ -68,12 +50,19 @@ class TopicStep(NamedTuple):
     changes: Changes
 
 
+class BrokerStep(NamedTuple):
+    """A change of one broker's defaults, or with the empty name, of those of all brokers."""
+
+    name: str
+    changes: Changes
+
+
 class QuotaStep(NamedTuple):
     entity: QuotaKey
     changes: Changes
 
 
-type Step = TopicStep | QuotaStep | AclStep
+type Step = TopicStep | BrokerStep | QuotaStep | AclStep
 
 
 @attrs.define
@@ -81,6 +70,8 @@ class Plan:
     steps: list[Step] = attrs.Factory(list)
     left_out: list[tuple[Step, str]] = attrs.Factory(list)
     """The selected changes that are not undone, each with the reason."""
+    risks: list[str] = attrs.Factory(list)
+    """The risks that need --accept-risks, whether it is given or not."""
     deleted_topics: list[str] = attrs.Factory(list)
     kept_acls: list[Acl] = attrs.Factory(list)
     """The added ACLs that stay: the selected ones, and every DENY."""
@@ -91,102 +82,245 @@ class Plan:
 
 
 def plan_restore(
-    earlier: MetadataImage, current: MetadataImage, selection: Selection, defaults: Sequence[Values]
-) -> Plan:
-    """Plans the restore. ACLs come last, because they can take the operator's own rights away.
-
-    `defaults` is as for `topic_risks`.
-    """
-    plan = Plan()
-    _plan_topics(plan, earlier, current, selection, defaults)
-    for entity in sorted({*earlier.quotas.unordered(), *current.quotas.unordered()}, key=repr):
-        changes = _changes(current.quotas.of(entity), earlier.quotas.of(entity))
-        if changes and selection.has_entity(entity):
-            plan.steps.append(QuotaStep(entity, changes))
-    if selection.has_acls():
-        _plan_acls(plan, earlier, current, selection)
-    return plan
-
-
-def all_steps(earlier: MetadataImage, current: MetadataImage) -> list[Step]:
-    """Returns every change that a selection could restore, whether it is safe or not."""
-    plan = plan_restore(earlier, current, Selection(everything=True), ())
-    return [*plan.steps, *(step for step, _ in plan.left_out)]
-
-
-def _changes(current: Mapping[str, Any], earlier: Mapping[str, Any]) -> Changes:
-    pairs = {key: (current.get(key), earlier.get(key)) for key in sorted({*current, *earlier})}
-    return {key: pair for key, pair in pairs.items() if pair[0] != pair[1] and key not in THROTTLES}
-
-
-def _is_replaced(earlier: MetadataImage, current: MetadataImage, selection: Selection, name: str) -> bool:
-    keys = (earlier.topics.key_of(name), current.topics.key_of(name))
-    return None not in keys and keys[0] != keys[1] and not selection.names_topic(name)
-
-
-def _plan_topics(
-    plan: Plan,
     earlier: MetadataImage,
     current: MetadataImage,
     selection: Selection,
-    defaults: Sequence[Values],
-) -> None:
-    for _, _, name in sorted(selection.resources):
-        is_new = earlier.topics.key_of(name) is None and current.topics.key_of(name) is not None
-        if is_new and selection.names_topic(name) and selection.has_topic(name):
-            plan.warnings.append(
-                f"topic {name} did not exist in the earlier state, so its configs stay. "
-                "If it was deleted and created again, choose a state before the deletion"
-            )
-    for name in filter(selection.has_topic, earlier.topics.names()):
-        topic, now, then = (
-            current.topics.by_name(name),
-            current.configs.of(TOPIC, name),
-            earlier.configs.of(TOPIC, name),
-        )
-        if topic is None:
-            plan.deleted_topics.append(name)
-        elif changes := _changes(now, then):
-            step = TopicStep(name, topic.id, changes)
-            risks = [*dict.fromkeys(topic_risks(now, then, changes, defaults))]
-            if _is_replaced(earlier, current, selection, name):
-                plan.left_out.append((step, _ANOTHER_ID))
-            elif risks and not selection.accepts_risks:
-                plan.left_out.append((step, f"{'; '.join(risks)}. {_ACCEPT}"))
+    settings: NodeSettings,
+    change: SingleChange | None = None,
+) -> Plan:
+    """Plans the restore. ACLs come last, because they can take the operator's own rights away.
+
+    With `change`, only its items are restored, and `earlier` is the whole state before its batch.
+    """
+    planner = _Planner(earlier, current, selection, settings, change)
+    planner.plan_brokers()
+    planner.plan_topics()
+    planner.plan_quotas()
+    if selection.has_acls() and (change is None or change.acls):
+        planner.plan_acls()
+    return planner.plan
+
+
+def all_steps(
+    earlier: MetadataImage, current: MetadataImage, change: SingleChange | None = None
+) -> list[Step]:
+    """Returns every change that a selection could restore, whether it is safe or not."""
+    brokers = sorted({*earlier.configs.names(BROKER), *current.configs.names(BROKER)})
+    plan = plan_restore(earlier, current, Selection(everything=True, brokers=brokers), NodeSettings(), change)
+    return [*plan.steps, *(step for step, _ in plan.left_out)]
+
+
+def _restored(current: Mapping[str, Any], changes: Changes) -> dict[str, Any]:
+    values = {**current, **{key: then for key, (_, then) in changes.items()}}
+    return {key: value for key, value in values.items() if value is not None}
+
+
+@attrs.define
+class _Planner:
+    earlier: MetadataImage
+    current: MetadataImage
+    selection: Selection
+    settings: NodeSettings
+    change: SingleChange | None
+    plan: Plan = attrs.Factory(Plan)
+
+    @property
+    def _before(self) -> MetadataImage:
+        """The image that has the earlier topics."""
+        return self.change.before if self.change else self.earlier
+
+    def _changes(self, owner: Any, now: Mapping[str, Any], then: Mapping[str, Any]) -> Changes:
+        """Returns the differences of a config resource or a quota entity, as far as they are to be undone."""
+        keys: Collection[str] = {*now, *then}
+        if self.change:
+            keys = then = self.change.previous.get(owner, {})
+        pairs = {key: (now.get(key), then.get(key)) for key in sorted(keys)}
+        return {key: pair for key, pair in pairs.items() if pair[0] != pair[1] and key not in THROTTLES}
+
+    def _without_later_changes[Kind: (TopicStep, BrokerStep, QuotaStep)](
+        self, owner: Any, step: Kind
+    ) -> Kind:
+        """Leaves out the keys that have changed again since the single change, and returns the rest of the step."""
+        if self.change is None:
+            return step
+        rest = {}
+        for key, pair in step.changes.items():
+            why = self._why_outdated((owner, key))
+            if isinstance(step, TopicStep) and is_secret_config(TOPIC, key):
+                why = "its earlier value is hidden. Restore it with --at"
+            if why:
+                self.plan.left_out.append((step._replace(changes={key: pair}), why))
             else:
-                plan.steps.append(step)
-                plan.warnings += [f"topic {name}: {risk}" for risk in risks]
+                rest[key] = pair
+        return step._replace(changes=rest)
 
+    def _why_outdated(self, item: tuple[Any, str | None]) -> str | None:
+        offset = self.change.changed_again.get(item) if self.change else None
+        return None if offset is None else f"it has changed again, at offset {offset}"
 
-def _plan_acls(plan: Plan, earlier: MetadataImage, current: MetadataImage, selection: Selection) -> None:
-    then, now = set(earlier.acls.ids), set(current.acls.ids)
-    existing, to_add, to_remove = ByScope(now), list[Acl](), list[Acl]()
-    # The cluster's ACLs end each phase, so that the operator keeps its rights as long as possible.
-    for acl in sorted(
-        then ^ now, key=lambda acl: (acl.resource_type == Resource.CLUSTER, attrs.astuple(acl))
-    ):
-        step, scope = AclStep(acl, adds=acl in then), Scope.of(acl)
-        if not (selection.has_acl(acl) and (step.adds or selection.removes_added_acls)):
-            if not step.adds and (selection.has_acl(acl) or acl.permission_type == Permission.DENY):
-                plan.kept_acls.append(acl)
-        elif (
-            scope.type == Resource.TOPIC
-            and not scope.is_prefix
-            and _is_replaced(earlier, current, selection, scope.name)
+    def _why_another_topic(self, name: str) -> str | None:
+        """Returns why nothing of a topic is restored, if it was deleted and created again."""
+        if self.change is not None:
+            return f"{_ANOTHER_ID}, so it is another topic" if self._has_another_id(name) else None
+        is_left_out = self._has_another_id(name) and not self.selection.names_topic(name)
+        return f"{_ANOTHER_ID}. To restore it anyway, name it with --topic" if is_left_out else None
+
+    def _has_another_id(self, name: str) -> bool:
+        keys = (self._before.topics.key_of(name), self.current.topics.key_of(name))
+        return None not in keys and keys[0] != keys[1]
+
+    def _add_risky(self, step: Step, risks: Sequence[str], advice: str = "") -> bool:
+        """Adds the step, or leaves it out if it has a risk that is not accepted. Returns whether it is added."""
+        self.plan.risks += risks
+        if risks and not self.selection.accepts_risks:
+            self.plan.left_out.append((step, f"{'; '.join(risks)}. {advice}{_ACCEPT}"))
+            return False
+        self.plan.steps.append(step)
+        return True
+
+    def _selected_brokers(self) -> Collection[str]:
+        """A single change selects its brokers by itself, unless they would share the run with other configs."""
+        selection = self.selection
+        if self.change is None or not selection.has_topic("*") or selection.brokers:
+            return selection.brokers
+        names = self.change.names(BROKER)
+        is_alone = not self.change.names(TOPIC) and ("" not in names or len(names) == 1)
+        return names if is_alone and selection.everything else ()
+
+    def plan_brokers(self) -> None:
+        for name in sorted(self._selected_brokers()):
+            now, then = (image.configs.of(BROKER, name) for image in (self.current, self.earlier))
+            changes = {
+                key: pair
+                for key, pair in self._changes((BROKER, name), now, then).items()
+                if can_restore(self.current, name, key, pair[1])
+            }
+            step = self._without_later_changes((BROKER, name), BrokerStep(name, changes))
+            if step.changes:
+                values = _restored(now, step.changes)
+                risks = default_risks(self.current, name, values, self.settings.static)
+                if self._add_risky(step, risks, self._topics_first(step)):
+                    self.plan.warnings += risks
+
+    def _topics_first(self, step: BrokerStep) -> str:
+        """Returns advice if a topic inherits one of these defaults only because it has lost its own value."""
+        keys = changed_defaults(step.changes)
+        for (kind, name), then in () if self.change else self.earlier.configs.unordered():
+            is_lost = kind == TOPIC and not keys.isdisjoint({*then} - {*self.current.configs.of(TOPIC, name)})
+            if is_lost and self.current.topics.key_of(name):
+                return f"Topic {name} had a value of its own, so restore the topics' configs first. "
+        return ""
+
+    def _defaults_first(self, changes: Changes) -> str:
+        """Returns advice if a topic would inherit a default that has changed too."""
+        removed = {key for key, (_, then) in changes.items() if then is None}
+        for name in () if self.change else ("", *map(str, self.current.cluster.brokers)):
+            now, then = (image.configs.of(BROKER, name) for image in (self.current, self.earlier))
+            if removed & changed_defaults(self._changes((BROKER, name), now, then)):
+                option = f"--broker {name}" if name else "--broker-defaults"
+                return f"The default that it would inherit has changed too, so restore that first, with {option}. "
+        return ""
+
+    def plan_topics(self) -> None:
+        selection, plan = self.selection, self.plan
+        for _, _, name in sorted(selection.resources):
+            is_new = self._before.topics.key_of(name) is None and self.current.topics.key_of(name) is not None
+            if is_new and selection.names_topic(name) and selection.has_topic(name):
+                plan.warnings.append(
+                    f"topic {name} did not exist in the earlier state, so its configs stay. "
+                    "If it was deleted and created again, choose a state before the deletion"
+                )
+        names = self._before.topics.names()
+        if self.change:
+            changed = {key for kind, key in self.change.subjects if kind == "topic"}
+            names = [*filter(self._before.topics.key_of, sorted({*changed, *self.change.names(TOPIC)}))]
+        for name in filter(selection.has_topic, names):
+            topic, now = self.current.topics.by_name(name), self.current.configs.of(TOPIC, name)
+            if topic is None:
+                plan.deleted_topics.append(name)
+            elif changes := self._changes((TOPIC, name), now, self.earlier.configs.of(TOPIC, name)):
+                self._plan_topic(TopicStep(name, topic.id, changes), now)
+
+    def _plan_topic(self, step: TopicStep, now: Values) -> None:
+        if why := self._why_another_topic(step.name):
+            self.plan.left_out.append((step, why))
+            return
+        step = self._without_later_changes((TOPIC, step.name), step)
+        if not step.changes:
+            return
+        restored = _restored(now, step.changes)
+        risks = [*dict.fromkeys(topic_risks(now, restored, step.changes, self.settings.defaults))]
+        if self._add_risky(step, risks, self._defaults_first(step.changes) if risks else ""):
+            self.plan.warnings += [f"topic {step.name}: {risk}" for risk in risks]
+        if self._has_another_id(step.name):
+            self.plan.warnings.append(
+                f"topic {step.name} was deleted and created again, so it is another topic"
+            )
+
+    def plan_quotas(self) -> None:
+        entities = {*self.earlier.quotas.unordered(), *self.current.quotas.unordered()}
+        if self.change:
+            entities = {key for kind, key in self.change.subjects if kind == "quota"}
+        for entity in filter(self.selection.has_entity, sorted(entities, key=repr)):
+            changes = self._changes(entity, self.current.quotas.of(entity), self.earlier.quotas.of(entity))
+            step = self._without_later_changes(entity, QuotaStep(entity, changes))
+            if step.changes:
+                self.plan.steps.append(step)
+
+    def _selected_acls(self, then: set[Acl], now: set[Acl]) -> Iterator[AclStep]:
+        """Yields the selected differences. The cluster's come last, so that the operator keeps its rights longest."""
+        different = then ^ now
+        if self.change:
+            before = self.change.before.acls.ids
+            different = {acl for acl in different & self.change.acls if (acl in before) == (acl in then)}
+        removes = self.selection.removes_added_acls or self.change is not None
+        for acl in sorted(
+            different, key=lambda acl: (acl.resource_type == Resource.CLUSTER, attrs.astuple(acl))
         ):
-            plan.left_out.append((step, _ANOTHER_ID))
-        elif scope.type == Resource.CLUSTER and not existing.covers(scope) and not selection.accepts_risks:
-            why = f"{_OPEN}, the cluster's first ACL locks out everybody else, even brokers that are not super users"
-            plan.left_out.append((step, f"{why}. {_ACCEPT}"))
-        else:
-            (to_add if step.adds else to_remove).append(acl)
-    steps, unsafe = ordered_steps(then, now, to_add, to_remove)
-    plan.steps += steps
-    for step, other in unsafe.items():
-        action = "restores" if other in then else "removes"
-        why = f"this could grant new access, unless the selection also {action} {acl_sentence(other)}"
-        plan.left_out.append((step, why))
-    plan.warnings += _default_access_warnings(steps, existing, ByScope(now ^ {step.acl for step in steps}))
+            step, is_selected = AclStep(acl, adds=acl in then), self.selection.has_acl(acl)
+            if is_selected and (step.adds or removes):
+                yield step
+            elif not step.adds and (is_selected or acl.permission_type == Permission.DENY):
+                self.plan.kept_acls.append(acl)
+
+    def plan_acls(self) -> None:
+        plan, allows_everyone = self.plan, self.settings.allows_everyone
+        then, now = set(self.earlier.acls.ids), set(self.current.acls.ids)
+        existing, to_add, to_remove = ByScope(now), list[Acl](), list[Acl]()
+        condition = f"with {ALLOW_EVERYONE}=true" if allows_everyone else f"if {ALLOW_EVERYONE} is true"
+        for step in self._selected_acls(then, now):
+            scope = Scope.of(step.acl)
+            is_of_topic = scope.type == Resource.TOPIC and not scope.is_prefix
+            why = self._why_outdated((step.acl, None)) or (
+                is_of_topic and self._why_another_topic(scope.name)
+            )
+            is_first = scope.type == Resource.CLUSTER and not existing.covers(scope)
+            if not why and is_first and allows_everyone is not False:
+                effect = (
+                    "the cluster's first ACL locks out everybody else, even brokers that are not super users"
+                )
+                plan.risks.append(f"{condition}, {effect}")
+                why = None if self.selection.accepts_risks else f"{plan.risks[-1]}. {_ACCEPT}"
+            if why:
+                plan.left_out.append((step, why))
+            else:
+                (to_add if step.adds else to_remove).append(step.acl)
+        steps, unsafe = ordered_steps(then, now, to_add, to_remove, is_closed=self.settings.is_closed)
+        plan.steps += steps
+        for step, other in unsafe.items():
+            action = "restores" if other in then else "removes"
+            unless = "a restore with --at first" if self.change else "the selection also"
+            plan.left_out.append(
+                (step, f"this could grant new access, unless {unless} {action} {acl_sentence(other)}")
+            )
+        if not self.settings.is_closed:
+            after = ByScope(now ^ {step.acl for step in steps})
+            if allows_everyone is False:
+                steps = [step for step in steps if step.acl.resource_type != Resource.CLUSTER]
+                condition = f"if a broker has {ALLOW_EVERYONE}=true"
+            plan.warnings += [
+                f"{condition}, {text}" for text in _default_access_warnings(steps, existing, after)
+            ]
 
 
 def _default_access_warnings(steps: Sequence[AclStep], before: ByScope, after: ByScope) -> Iterator[str]:
@@ -201,4 +335,4 @@ def _default_access_warnings(steps: Sequence[AclStep], before: ByScope, after: B
             if not others.covers(scope)
         ]
         if names:
-            yield f"{_OPEN}, {effect} {first_names(names)}"
+            yield f"{effect} {first_names(names)}"

@@ -1,19 +1,22 @@
-"""Reads what a restore's plan needs from the brokers, and carries out its steps with admin requests."""
+"""Reads what a restore's plan needs from the nodes, and carries out its steps with admin requests."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import groupby
 from typing import Any, Final
 
 from quorate.admin.client.config_impact import broker_addresses, broker_layers
-from quorate.admin.client.config_losses import Values, inherited
+from quorate.admin.client.config_losses import inherited
+from quorate.admin.client.config_writes import write_configs
+from quorate.admin.client.configs import described, node_configs_request
+from quorate.admin.client.guardrails import REQUEST_ERRORS
 from quorate.admin.client.min_isr import MIN_ISR
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
+from quorate.cluster.log_leader import find_leader
 from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.permissions import Resource
-from quorate.metadata.configs.codes import AlterOperation, ResourceType
-from quorate.metadata.configs.losses import LOSSES
+from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest
@@ -23,21 +26,63 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
+from quorate.network.addresses import Address
 from quorate.procedures.undo.acl_order import AclStep
-from quorate.procedures.undo.plan import QuotaStep, Step, TopicStep
+from quorate.procedures.undo.broker_defaults import RISKY_KEYS
+from quorate.procedures.undo.plan import ALLOW_EVERYONE, BrokerStep, NodeSettings, QuotaStep, Step, TopicStep
 
 _STEPS_PER_REQUEST: Final = 200
 """Even if every config of each topic changes, a request stays below Kafka's limit of 10,000 records."""
 
+_STATIC: Final = (ConfigSource.DEFAULT, ConfigSource.STATIC_BROKER)
+
 Send = Callable[[Any], Awaitable[Any]]
 
 
-async def read_defaults(session: Session, image: MetadataImage) -> list[Values]:
-    """Returns the distinct values that topics inherit on the brokers, and none for a broker that does not tell."""
-    brokers = [str(id) for id in image.cluster.brokers]
-    layers = await broker_layers(session, await broker_addresses(ClusterReader(session)), MIN_ISR)
-    values = [inherited(layers[id], (*LOSSES, MIN_ISR)) if id in layers else {} for id in sorted(brokers)]
-    return [defaults for at, defaults in enumerate(values) if defaults not in values[:at]]
+async def read_settings(session: Session, image: MetadataImage, *, for_acls: bool = True) -> NodeSettings:
+    """Asks the brokers for their defaults, and the nodes whether a resource without ACLs is open."""
+    addresses = await broker_addresses(ClusterReader(session))
+    layers = await broker_layers(session, addresses, MIN_ISR)
+    brokers = sorted(map(str, image.cluster.brokers))
+    values = [inherited(layers[id], RISKY_KEYS) if id in layers else {} for id in brokers]
+    allows_everyone = await _leader_allows_everyone(session) if for_acls else None
+    is_closed = allows_everyone is False and all(id in addresses for id in brokers)
+    if is_closed:
+        nodes = {int(id): addresses[id] for id in brokers}
+        is_closed = all(value is False for value in await _allow_everyone(session, nodes))
+    return NodeSettings(
+        defaults=[defaults for at, defaults in enumerate(values) if defaults not in values[:at]],
+        static={
+            id: inherited({source: configs.get(source, {}) for source in _STATIC}, RISKY_KEYS)
+            for id, configs in layers.items()
+        },
+        allows_everyone=allows_everyone,
+        is_closed=is_closed,
+    )
+
+
+async def _leader_allows_everyone(session: Session) -> bool | None:
+    try:
+        leader = await find_leader(session)
+    except REQUEST_ERRORS:
+        return None
+    return (await _allow_everyone(session, {leader.node_id: leader.address}))[0]
+
+
+async def _allow_everyone(session: Session, nodes: Mapping[int, Address]) -> list[bool | None]:
+    """Returns each node's value. Kafka does not define the key: it omits it if it is not set, and else hides it."""
+    responses = await session.call_each(nodes, lambda id: node_configs_request(id, ALLOW_EVERYONE))
+    texts = (
+        None if configs is None else configs.get(ALLOW_EVERYONE, "false")
+        for configs in map(described, responses.values())
+    )
+    return [{"true": True, "false": False}.get((text or "").lower()) for text in texts]
+
+
+async def write(session: Session, request: Any) -> Any:
+    """Sends a request of `run_steps`."""
+    is_of_configs = isinstance(request, IncrementalAlterConfigsRequest)
+    return await (write_configs(session, request) if is_of_configs else session.write(request))
 
 
 async def run_steps(send: Send, steps: Sequence[Step], results: list[Any]) -> None:
@@ -62,7 +107,7 @@ def _phase(step: Step) -> object:
 
 async def _send(send: Send, steps: Sequence[Any]) -> list[Any]:
     match steps[0]:
-        case TopicStep():
+        case TopicStep() | BrokerStep():
             response = await send(IncrementalAlterConfigsRequest(resources=tuple(map(_resource, steps))))
             by_name = {item.resource_name: item for item in response.responses}
             return [by_name[step.name] for step in steps]
@@ -84,7 +129,7 @@ async def _send(send: Send, steps: Sequence[Any]) -> list[Any]:
             ]
 
 
-def _resource(step: TopicStep) -> IncrementalAlterConfigsResource:
+def _resource(step: TopicStep | BrokerStep) -> IncrementalAlterConfigsResource:
     configs = tuple(
         IncrementalAlterableConfig(
             name=key,
@@ -93,9 +138,8 @@ def _resource(step: TopicStep) -> IncrementalAlterConfigsResource:
         )
         for key, (_, value) in step.changes.items()
     )
-    return IncrementalAlterConfigsResource(
-        resource_type=ResourceType.TOPIC, resource_name=step.name, configs=configs
-    )
+    kind = ResourceType.TOPIC if isinstance(step, TopicStep) else ResourceType.BROKER
+    return IncrementalAlterConfigsResource(resource_type=kind, resource_name=step.name, configs=configs)
 
 
 def _entry(step: QuotaStep) -> AlteredEntry:

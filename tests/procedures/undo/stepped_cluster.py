@@ -4,14 +4,17 @@ import contextlib
 
 from quorate.admin.client.config_losses import inherited
 from quorate.admin.client.min_isr import MIN_ISR
+from quorate.history.single_change import ChangeSearch
 from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.configs.losses import LOSSES
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.protocol import acls, configs, quotas, topics
-from quorate.procedures.undo.plan import plan_restore
+from quorate.procedures.undo.plan import NodeSettings, plan_restore
 from quorate.procedures.undo.run import run_steps
+from quorate.procedures.undo.selection import Selection
 from tests.controller.stepped_controller import codes, controller_with_broker, create
 
 
@@ -41,6 +44,12 @@ def defaults(static=None):
     return inherited({ConfigSource.STATIC_BROKER: static or {}}, (*LOSSES, MIN_ISR))
 
 
+def replayed(image, *records):
+    delta = MetadataDelta(image)
+    delta.replay_all(records)
+    return delta.apply(image.provenance)
+
+
 class SteppedCluster:
     def __init__(self, *names):
         self.node = controller_with_broker()
@@ -60,7 +69,7 @@ class SteppedCluster:
                 request = acls.CreateAclsRequest(creations=(convert_acl(one, acls.AclCreation),))
                 assert self.node.call(request).results[0].error_code is ErrorCode.none
 
-    def configure(self, topic, values):
+    def configure(self, name, values, kind=ResourceType.TOPIC):
         changes = tuple(
             configs.IncrementalAlterableConfig(
                 name=key,
@@ -70,7 +79,7 @@ class SteppedCluster:
             for key, value in values.items()
         )
         resource = configs.IncrementalAlterConfigsResource(
-            resource_type=ResourceType.TOPIC, resource_name=topic, configs=changes
+            resource_type=kind, resource_name=name, configs=changes
         )
         return codes(self.node.call(configs.IncrementalAlterConfigsRequest(resources=(resource,))))[0]
 
@@ -92,8 +101,21 @@ class SteppedCluster:
     def create(self, topic):
         self.node.call(create(topic))
 
-    def plan(self, earlier, selection, brokers=None):
-        return plan_restore(earlier, self.image, selection, [defaults()] if brokers is None else brokers)
+    @property
+    def broker(self):
+        return str(*self.image.cluster.brokers)
+
+    def plan(self, earlier, selection, brokers=None, *, current=None, change=None, **known):
+        known.setdefault("static", {self.broker: defaults()})
+        settings = NodeSettings(defaults=[defaults()] if brokers is None else brokers, **known)
+        return plan_restore(earlier, current or self.image, selection, settings, change)
+
+    def plan_change(self, offset, selection=None, **known):
+        search = ChangeSearch(offset)
+        assert all(map(search.take, self.node.log))
+        return self.plan(
+            search.earlier, selection or Selection(everything=True), change=search.change, **known
+        )
 
     def run(self, steps, call=None):
         """Carries out the steps, and returns their results. `call` stands between the requests and the controller."""

@@ -8,7 +8,7 @@ from quorate.metadata.image.configs import TOPIC
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.records import ConfigRecord
 from quorate.procedures.undo.acl_order import AclStep
-from quorate.procedures.undo.plan import Selection
+from quorate.procedures.undo.selection import Selection
 from quorate.procedures.undo.topic_risks import topic_risks
 from tests.procedures.undo.stepped_cluster import SteppedCluster, acl, defaults, resource_of
 
@@ -90,8 +90,8 @@ def test_the_plan_warns_of_a_first_and_of_a_last_acl():
     removed = ["ALLOW a READ orders", "ALLOW a READ covered"]
     cluster, earlier = changed_acls([*removed, "ALLOW b READ cov*"], [*removed, "ALLOW a READ new*"])
     assert cluster.plan(earlier, Selection(everything=True, removes_added_acls=True)).warnings == [
-        "with allow.everyone.if.no.acl.found=true, a first ACL locks everybody else out of topic orders",
-        "with allow.everyone.if.no.acl.found=true, removing the last ACL gives everybody access to topic new*",
+        "if allow.everyone.if.no.acl.found is true, a first ACL locks everybody else out of topic orders",
+        "if allow.everyone.if.no.acl.found is true, removing the last ACL gives everybody access to topic new*",
     ]
 
 
@@ -101,6 +101,18 @@ def test_the_clusters_first_acl_needs_the_option():
     assert not plan.steps
     assert "--accept-risks" in plan.left_out[0][1]
     assert len(cluster.plan(earlier, Selection(everything=True, accepts_risks=True)).steps) == 1
+
+
+@pytest.mark.parametrize(
+    ("allows_everyone", "wording"), [(None, "if allow."), (True, "with allow."), (False, None)]
+)
+def test_the_clusters_acls_return_if_the_controller_is_known_to_allow_nobody_by_default(
+    allows_everyone, wording
+):
+    cluster, earlier = changed_acls(["ALLOW a ALTER cluster"], ["ALLOW a ALTER cluster"])
+    plan = cluster.plan(earlier, ALL, allows_everyone=allows_everyone)
+    assert [why.startswith(wording) for _, why in plan.left_out] == ([True] if wording else [])
+    assert (len(plan.steps), plan.warnings) == (not wording, [])
 
 
 def test_a_topic_with_another_id_and_its_literal_acls_need_its_name():

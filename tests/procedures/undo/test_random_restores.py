@@ -1,24 +1,22 @@
 """Restores a random selection after random changes, on the real controller, and asks the real authorizer."""
 
-import itertools
 import random
 
 import attrs
 import pytest
 
 from quorate.metadata.acls.conversion import convert_acl
-from quorate.metadata.acls.permissions import Acl, Operation, Resource
+from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.configs import TOPIC
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.procedures.undo.acl_order import AclStep
-from quorate.procedures.undo.plan import KINDS, Selection, TopicStep
-from quorate.server.access.authorizer import Authorizer
+from quorate.procedures.undo.plan import TopicStep
+from quorate.procedures.undo.selection import KINDS, Selection
+from tests.procedures.undo.random_access import RESOURCES, TOPICS, access, random_acls
 from tests.procedures.undo.stepped_cluster import SteppedCluster, acl, defaults, resource_of
 from tests.rigs.sizes import size
 
-TOPICS = ("ab", "ac", "b")
-RESOURCES = (*TOPICS, "a*", "ab*", "*", "cluster", "group:ab")
 ENTITIES = ((("user", "u"),), (("user", None),), (("client-id", "c"), ("user", "u")))
 THROTTLE = "leader.replication.throttled.replicas"
 VALUES = {
@@ -29,37 +27,6 @@ VALUES = {
     THROTTLE: ("0:1", "*"),
 }
 BROKER = {"log.retention.ms": "3000", "min.insync.replicas": "2"}
-REQUESTS = [
-    *itertools.product(
-        ("User:u", "User:v", "User:other"),
-        ("10.0.0.1", "10.0.0.2"),
-        (Operation.READ, Operation.WRITE, Operation.DESCRIBE),
-        [
-            *((Resource.TOPIC, name) for name in (*TOPICS, "abx", "ax", "x")),
-            (Resource.CLUSTER, "kafka-cluster"),
-            (Resource.GROUP, "ab"),
-        ],
-    )
-]
-
-
-def access(image):
-    """Returns the requests that are allowed, without and with allow.everyone.if.no.acl.found."""
-    return {
-        (authorizer.allow_if_no_acl, principal, host, operation, resource)
-        for authorizer in (Authorizer(), Authorizer(allow_if_no_acl=True))
-        for principal, host, operation, resource in REQUESTS
-        if authorizer.decide(image, principal, host, operation, *resource).allowed
-    }
-
-
-def random_acls(rng, resources):
-    """Draws from few principals, operations and hosts, so that many of the ACLs overlap."""
-    users, hosts = rng.choices(("u", "v", "*"), k=2), rng.choices(("*", "*", "10.0.0.1", "10.0.0.2"), k=2)
-    operations = rng.choices(("READ", "WRITE", "DESCRIBE", "DESCRIBE", "ALL"), k=2)
-    words = (("ALLOW", "DENY"), users, operations, resources)
-    drawn = (acl(" ".join(map(rng.choice, words)), rng.choice(hosts)) for _ in range(rng.randint(2, 9)))
-    return [*dict.fromkeys(drawn)]
 
 
 def change(rng, cluster, pool):

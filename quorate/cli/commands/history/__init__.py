@@ -6,7 +6,11 @@ app = lazy_group(
     (
         Entry("show", "Lists changes, with their times and previous values.", "history.show:show"),
         Entry("diff", "Compares an earlier state with the cluster, or with a backup.", "history.diff:diff"),
-        Entry("restore", "Brings back earlier ACLs, topic configs and quotas.", "history.restore:restore"),
+        Entry(
+            "restore",
+            "Brings back earlier ACLs, configs and quotas, or undoes one change.",
+            "history.restore:restore",
+        ),
     ),
     help="List, compare and undo changes of the metadata.",
     add_completion=False,

@@ -1,5 +1,6 @@
-"""`quorate history restore`: brings selected ACLs, topic configs and quotas back to an earlier state."""
+"""`quorate history restore`: brings selected ACLs, configs and quotas back to an earlier state."""
 
+from functools import partial
 from typing import Annotated, Any, Final
 
 import attrs
@@ -15,13 +16,14 @@ from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.make_command import OptionGroup, check_can_confirm, confirm
 from quorate.cli.terminal.options import YesOption
 from quorate.cli.terminal.quota_options import EntityOptions, entities_of
-from quorate.history.reader import LogReader
+from quorate.history.reader import LoadedState, LogReader
 from quorate.metadata.acls.permissions import Pattern, Resource
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.procedures.undo.plan import KINDS, Plan, Selection, all_steps, plan_restore
-from quorate.procedures.undo.run import read_defaults, run_steps
+from quorate.procedures.undo.plan import Plan, plan_restore
+from quorate.procedures.undo.run import read_settings, run_steps, write
+from quorate.procedures.undo.selection import KINDS, Selection, SingleChange
 
 _PATTERNS: Final = {"literal": Pattern.LITERAL, "prefixed": Pattern.PREFIXED}
 
@@ -47,6 +49,17 @@ class _Selectors(ResourceOptions, OptionGroup):
         typer.Option("--principal", metavar="TYPE:NAME", help="Only ACLs of this principal, and no configs."),
     ] = None
     everything: Annotated[bool, typer.Option("--all", help="All ACLs, topic configs and quotas.")] = False
+    broker_defaults: Annotated[
+        bool,
+        typer.Option(
+            "--broker-defaults",
+            help="The defaults of topic configs for all brokers, such as log.retention.ms.",
+        ),
+    ] = False
+    broker: Annotated[
+        list[str] | None,
+        typer.Option("--broker", metavar="ID", help="This broker's own defaults of topic configs."),
+    ] = None
     only: Annotated[
         list[str] | None, typer.Option("--only", metavar="KIND", help="Only acls, configs or quotas.")
     ] = None
@@ -62,7 +75,7 @@ class _Selectors(ResourceOptions, OptionGroup):
         ),
     ] = False
 
-    def selection(self, quotas: EntityOptions) -> Selection:
+    def selection(self, quotas: EntityOptions, *, is_of_change: bool) -> Selection:
         kinds, pattern = parsing.names(self.only or ()), _PATTERNS.get(self.resource_pattern_type.lower())
         for kind in sorted({*kinds} - {*KINDS}):
             raise parsing.unknown("--only", "kind", kind, KINDS)
@@ -76,17 +89,63 @@ class _Selectors(ResourceOptions, OptionGroup):
             },
             principals={":".join(parsing.principal("--principal", text)) for text in self.principal or ()},
             entities={tuple(sorted(parts)) for parts in entities_of(quotas)},
+            brokers=[
+                *map(str, parsing.broker_ids("--broker", self.broker or ())),
+                *([""] if self.broker_defaults else []),
+            ],
             kinds=kinds or KINDS,
             removes_added_acls=self.remove_added_acls,
             accepts_risks=self.accept_risks,
         )
-        if not (selection.everything or selection.resources or selection.principals or selection.entities):
+        has_others = selection.everything or selection.resources or selection.principals or selection.entities
+        is_mixed = has_others or (self.broker and self.broker_defaults) or "configs" not in selection.kinds
+        if selection.brokers and is_mixed:
             raise WrongUsage(
-                "Nothing is selected.",
-                remedy="add --topic NAME, --principal User:NAME, --user NAME or --all.\n"
-                "`quorate history diff` shows what has changed",
+                f"{'--broker-defaults' if self.broker_defaults else '--broker'} needs a run of its own.",
+                why="no order of a default and a value that overrides it is always safe",
+                remedy="run the command once with this option, and once with the other selectors",
             )
-        return selection
+        if has_others or selection.brokers:
+            return selection
+        if is_of_change:
+            return attrs.evolve(selection, everything=True)
+        raise WrongUsage(
+            "Nothing is selected.",
+            remedy="add --topic NAME, --principal User:NAME, --user NAME, --broker-defaults\n"
+            "or --all. `quorate history diff` shows what has changed",
+        )
+
+
+async def _load(
+    session: CommandSession, log: LogReader, state: EarlierState, offset: int | None
+) -> tuple[SingleChange | None, LoadedState, LoadedState]:
+    """Returns the single change, if one is named, and the earlier and the current state."""
+    if [state.at, state.backup, offset].count(None) != 2:
+        raise WrongUsage(
+            "Name the earlier state with either --at or --backup, or one change with --change.",
+            remedy="`quorate history show` lists the times and offsets of changes",
+        )
+    if offset is not None:
+        return await log.change_at(offset)
+    earlier, current = await state.with_current(log, session.printer)
+    if earlier.cluster_id != current.cluster_id:
+        raise Refused(
+            "This is a backup of another cluster.",
+            where=str(earlier.backup),
+            why=f"its cluster id is {earlier.cluster_id}, not {current.cluster_id}",
+        )
+    return None, earlier, current
+
+
+_Change = Annotated[
+    int | None,
+    typer.Option(
+        "--change",
+        metavar="OFFSET",
+        min=0,
+        help="Instead of an earlier state: undo only the change at this offset. Selectors narrow it.",
+    ),
+]
 
 
 @cluster_command
@@ -95,54 +154,57 @@ async def restore(
     state: EarlierState,
     selectors: _Selectors,
     quotas: EntityOptions,
+    offset: _Change = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the plan; change nothing.")] = False,
     yes: YesOption = False,
 ) -> None:
-    """Brings back earlier ACLs, topic configs and quotas.
+    """Brings back earlier ACLs, configs and quotas, or undoes one change.
 
     Names are exact, so name prefixed and wildcard ACLs and default quotas themselves. --user, --client and --ip select
     quotas. Config keys and quotas that were added since are removed. It creates no topic, restores no credential, and
-    keeps replication throttles. It exits with 1 if it leaves out a selected change. If it is interrupted, repeat it.
+    keeps replication throttles. With --all, it ends with what still differs. It exits with 1 if it leaves out a
+    selected change. If it is interrupted, repeat it.
     """
-    selection, printer = selectors.selection(quotas), session.printer
+    selection, printer = selectors.selection(quotas, is_of_change=offset is not None), session.printer
     log = LogReader(session, printer)
-    earlier, current = await state.with_current(log, printer)
-    if earlier.cluster_id != current.cluster_id:
-        raise Refused(
-            "This is a backup of another cluster.",
-            where=str(earlier.backup),
-            why=f"its cluster id is {earlier.cluster_id}, not {current.cluster_id}",
-        )
+    change, earlier, current = await _load(session, log, state, offset)
 
-    async def plan_for(image: MetadataImage) -> Plan:
-        return plan_restore(earlier.image, image, selection, await read_defaults(session, image))
+    async def plan_for(image: MetadataImage, change: SingleChange | None) -> Plan:
+        settings = await read_settings(session, image, for_acls=selection.has_acls())
+        return plan_restore(earlier.image, image, selection, settings, change)
 
-    plan = await plan_for(current.image)
-    report = Report(plan, earlier, all_steps(earlier.image, current.image) if plan.is_empty() else ())
-    results = list[Any]()
-    asks = bool(plan.steps) and not (dry_run or yes)
-    if asks:
+    plan = await plan_for(current.image, change)
+    report = Report(plan, selection, earlier, current.image, change, dry_run=dry_run)
+    if plan.steps and not (dry_run or yes):
         check_can_confirm()
         confirm(report.lines(), f"Make {plural(len(plan.steps), 'change')}?")
-        if await plan_for((await log.current()).image) != plan:
+        change, _, current = (
+            await log.change_at(change.offset) if change else (None, None, await log.current())
+        )
+        if await plan_for(current.image, change) != plan:
             raise Refused(
                 "Nothing was changed.",
                 why="the cluster has changed since the plan was made",
-                remedy="repeat the command, and read the new plan",
+                remedy=f"{report.repetition}, and read the new plan",
             )
+        report = attrs.evolve(report, current=current.image)
     elif printer.is_text:
         printer.show({}, *report.lines())
+    results = list[Any]()
     try:
-        await run_steps(session.write, () if dry_run else plan.steps, results)
+        await run_steps(partial(write, session), () if dry_run else plan.steps, results)
     except BaseException:
-        printer.warn(["the restore was interrupted; repeat the command to finish it"])
+        printer.warn([f"the restore was interrupted; to finish it, {report.repetition}"])
         raise
-    printer.show(report.document(results, dry_run=dry_run), report.summary(results, dry_run=dry_run))
+    remaining = report.remaining(results)
+    printer.show(report.document(results, remaining), *report.summary(results, remaining))
     errors = [
         ItemError(item=printable(step_title(step)), code=item.error_code, message=item.error_message)
         for step, item in zip(plan.steps, results, strict=False)
         if item.error_code is not ErrorCode.none
     ]
-    check_items("accepted", errors, len(plan.steps), "remove the cause, and repeat the command")
+    check_items("accepted", errors, len(plan.steps), f"remove the cause, and {report.repetition}")
     if count := len(plan.left_out) + len(plan.deleted_topics):
         raise Refused(f"The plan leaves out {plural(count, 'selected change')}, and gives the reasons.")
+    if change and remaining and selection.everything and not (selectors.only or selection.principals):
+        raise Refused("A restore cannot undo all of this change. The list says what remains.")

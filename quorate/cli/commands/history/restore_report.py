@@ -1,7 +1,9 @@
 """Formats the plan and the result of `quorate history restore` as text and as JSON, without secrets."""
 
+import functools
 import textwrap
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Any, Final
 
@@ -12,27 +14,82 @@ from quorate.admin.text.acl_text import acl_document, acl_sentence
 from quorate.admin.text.quota_text import entity_document, entity_text, quota_text
 from quorate.admin.text.wording import plural, printable
 from quorate.cli.terminal.command_line import related
+from quorate.history.entries import Entry
 from quorate.history.reader import LoadedState
+from quorate.history.remaining import Danger, Difference, Remaining, Repair, creation_command
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.configs import TOPIC
+from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.printable import Lines
 from quorate.metadata.records.declare import REDACTED
 from quorate.metadata.records.redaction import is_secret_config
 from quorate.procedures.undo.acl_order import AclStep
-from quorate.procedures.undo.plan import THROTTLES, Plan, QuotaStep, Step, TopicStep
+from quorate.procedures.undo.plan import BrokerStep, Plan, QuotaStep, Step, TopicStep, all_steps
+from quorate.procedures.undo.result import after_steps
+from quorate.procedures.undo.selection import Selection, SingleChange
 
 _MAX_UNSELECTED: Final = 10
+_MAX_REMAINING: Final = 10
+"""The most differences that the text lists for each kind and danger."""
 
 
 @attrs.frozen
 class Report:
     plan: Plan
+    selection: Selection
     earlier: LoadedState
-    unselected: Sequence[Step] = ()
-    """For a selection without a change: what --all would restore."""
+    current: MetadataImage
+    change: SingleChange | None
+    dry_run: bool = attrs.field(kw_only=True)
+
+    @property
+    def _source(self) -> tuple[str, str]:
+        """The option that names the earlier state again. It has no time, because that may move."""
+        if self.change:
+            return "--change", str(self.change.offset)
+        backup = self.earlier.backup
+        return ("--backup", str(backup)) if backup else ("--at", str(self.earlier.image.offset))
+
+    @property
+    def _has_time(self) -> bool:
+        requested = self.earlier.requested
+        return requested is not None and requested.offset is None
+
+    @property
+    def repetition(self) -> str:
+        return f"repeat the command with {' '.join(self._source)}" if self._has_time else "repeat the command"
+
+    @functools.cached_property
+    def unselected(self) -> Sequence[Step]:
+        """For a selection without a change: what other selectors would restore."""
+        is_missed = self.plan.is_empty() and not self.selection.everything
+        return all_steps(self.earlier.image, self.current, self.change) if is_missed else ()
+
+    def remaining(self, results: Sequence[Any]) -> list[Difference] | None:
+        """Returns what differs after the accepted steps, for --all and for brokers. A dry run accepts all."""
+        if not (self.selection.everything or self.selection.brokers):
+            return None
+        done = zip(self.plan.steps, results, strict=False)
+        steps = (
+            self.plan.steps
+            if self.dry_run
+            else [step for step, item in done if item.error_code is ErrorCode.none]
+        )
+        remaining = Remaining(
+            self._before, after_steps(self.current, steps), self._source, self.change
+        ).differences()
+        resources = {("config", (BROKER, name)) for name in self.selection.brokers}
+        return [part for part in remaining if not resources or (part.entry.kind, part.entry.key) in resources]
+
+    @property
+    def _before(self) -> MetadataImage:
+        return self.change.before if self.change else self.earlier.image
 
     def lines(self) -> list[str]:
-        plan, lines = self.plan, [f"Earlier state: {self.earlier}"]
+        plan = self.plan
+        lines = [
+            f"Change to undo: {self.earlier.requested}" if self.change else f"Earlier state: {self.earlier}"
+        ]
         if plan.steps:
             lines += ["", "Plan:", *(line for step in plan.steps for line in _step_lines(step))]
         if plan.left_out or plan.deleted_topics:
@@ -56,26 +113,41 @@ class Report:
             lines += ["", *_wrapped(f"Warning: {warning}.", 0)]
         return [*lines, ""]
 
-    def summary(self, results: Sequence[Any], *, dry_run: bool) -> str:
+    def summary(self, results: Sequence[Any], remaining: Sequence[Difference] | None) -> list[str]:
+        lines = [self._outcome(results, has_remaining=bool(remaining))]
+        if self.dry_run and self.plan.steps and self._has_time:
+            lines.append(f"To get this plan again, give {' '.join(self._source)} instead of the time.")
+        if remaining:
+            lines += [
+                "",
+                "After this plan, these would still differ:" if self.dry_run else "Still different:",
+            ]
+            lines += _remaining_lines(remaining)
+        return lines
+
+    def _outcome(self, results: Sequence[Any], *, has_remaining: bool) -> str:
         plan, done = self.plan, sum(item.error_code is ErrorCode.none for item in results)
         if self.unselected:
             return Lines.of(
                 "Nothing to restore in this selection. Names are exact, and a prefix needs",
                 "--resource-pattern-type prefixed. --user selects quotas, and --principal ACLs.",
             )
-        if plan.is_empty() and not plan.kept_acls:
+        if plan.is_empty() and not (plan.kept_acls or has_remaining):
+            if self.change:
+                return "Nothing to restore: it is undone already, or altered no ACL, config or quota."
             return Lines.of(
                 "Nothing to restore. If you expected a change, check the earlier state above:",
                 "it must be before the change that `quorate history show` lists.",
             )
-        if dry_run or not plan.steps:
+        if self.dry_run or not plan.steps:
             return "Nothing was changed."
         return f"Made {f'{done:,} of ' if done < len(plan.steps) else ''}{plural(len(plan.steps), 'change')}."
 
-    def document(self, results: Sequence[Any], *, dry_run: bool) -> dict[str, Any]:
+    def document(self, results: Sequence[Any], remaining: Sequence[Difference] | None) -> dict[str, Any]:
         plan = self.plan
         return {
-            "dry_run": dry_run,
+            "dry_run": self.dry_run,
+            "change": self.change and self.change.offset,
             "from": self.earlier.document(),
             "steps": [
                 _step_document(step)
@@ -91,23 +163,47 @@ class Report:
             ],
             "kept_acls": [acl_document(acl) for acl in plan.kept_acls],
             "warnings": plan.warnings,
+            "remaining": remaining and [*map(_remaining_document, remaining)],
         }
 
     def _creation(self, name: str) -> str:
-        """Returns the command that creates a topic with its earlier settings."""
-        topic, configs = self.earlier.image.topics.by_name(name), self.earlier.image.configs.of(TOPIC, name)
-        assert topic is not None
-        sizes = [pattern.size - len(pattern.positions.adding) for pattern in topic.patterns()]
-        options = ["--topic", name, "--partitions", len(sizes), "--replication-factor", max(sizes, default=1)]
-        for key in sorted({*configs} - {*THROTTLES}):
-            options += ["--config", f"{key}={configs[key]}"]
-        return related("topics", "create", *options)
+        return related(*creation_command(self._before, name))
+
+
+def _remaining_lines(remaining: Sequence[Difference]) -> Iterator[str]:
+    """Lists the first differences of each kind. Those with the same repair share its lines."""
+    groups: dict[tuple[Danger, Repair], list[Entry]] = {}
+    counts = Counter[tuple[Danger, str, str]]()
+    for entry, repair, danger in remaining:
+        counts[danger, entry.kind, repair.text] += 1
+        if counts[danger, entry.kind, repair.text] <= _MAX_REMAINING:
+            groups.setdefault((danger, repair), []).append(entry)
+    for (danger, repair), entries in groups.items():
+        yield from (f"  {line}" for entry in entries for line in entry.lines())
+        warning = "This can discard messages. " if danger is Danger.DISCARDS_MESSAGES else ""
+        yield from _wrapped(f"{warning}{repair.text}", 2)
+        if repair.command:
+            yield f"    {related(*repair.command)}"
+        yield ""
+    if omitted := len(remaining) - sum(map(len, groups.values())):
+        yield f"There are {omitted:,} more of these kinds, which --json lists with their commands."
+
+
+def _remaining_document(difference: Difference) -> dict[str, Any]:
+    entry, repair, danger = difference
+    return entry.document() | {
+        "can_discard_messages": danger is Danger.DISCARDS_MESSAGES,
+        "command": related(*repair.command) if repair.command else None,
+        "why": None if repair.command else repair.text,
+    }
 
 
 def step_title(step: Step) -> str:
     match step:
         case TopicStep():
             return f"alter the configs of topic {step.name}"
+        case BrokerStep():
+            return f"alter the configs of {f'broker {step.name}' if step.name else 'all brokers'}"
         case QuotaStep():
             return f"alter the quotas of {entity_text(step.entity)}"
         case AclStep():
@@ -118,7 +214,7 @@ def _values(step: Step) -> list[tuple[str, Any, Any]]:
     """Returns each key with its current and its earlier value."""
 
     def shown(key: str, value: Any) -> Any:
-        is_secret = isinstance(value, str) and is_secret_config(TOPIC, key)
+        is_secret = isinstance(step, TopicStep) and value is not None and is_secret_config(TOPIC, key)
         return REDACTED if is_secret else value
 
     changes = {} if isinstance(step, AclStep) else step.changes
@@ -139,6 +235,12 @@ def _step_document(step: Step) -> dict[str, Any]:
     fields = [{"name": key, "before": now, "after": then} for key, now, then in _values(step)]
     if isinstance(step, TopicStep):
         return {"action": "alter_configs", "topic": step.name, "fields": fields}
+    if isinstance(step, BrokerStep):
+        return {
+            "action": "alter_broker_configs",
+            "broker": int(step.name) if step.name else None,
+            "fields": fields,
+        }
     return {"action": "alter_quotas", "entity": entity_document(step.entity), "fields": fields}
 
 

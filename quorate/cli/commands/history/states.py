@@ -23,8 +23,8 @@ class EarlierState(OptionGroup):
         typer.Option(
             "--at",
             metavar="TIME|OFFSET",
-            help="The earlier state: at a time such as 09:55 or '2026-03-02 09:55', which is local unless it has a "
-            "zone, or after the record at an offset.",
+            help="The earlier state: some time ago, such as 10m, 2h or 3d; at a time such as 09:55 or "
+            "'2026-03-02 09:55', which is local unless it has a zone; or after the record at an offset.",
         ),
     ] = None
     backup: Annotated[

@@ -91,14 +91,14 @@ def test_every_kind_of_difference_and_nothing_else(log, tmp_path, line):
     check_documented("history diff", diff(f"{line} --check --json").checked(10).json())
 
 
-def test_the_output_shows_how_the_time_was_read(log, tmp_path):
+def test_the_output_has_the_time_of_the_state_that_was_found(log, tmp_path):
     offset = log.end - 1
     log.time_ms += 3_600_000
     log.write(r.NoOpRecord())
     log.save(tmp_path / "node")
 
     assert diff("--at 2026-03-02T01:30 -d node --check").checked().out.splitlines() == [
-        f"From  2026-03-02 01:30:00+01:00 (offset {offset})",
+        f"From  offset {offset}, 2026-03-02 01:00:00+01:00",
         f"To    offset {offset + 1}, 2026-03-02 02:00:00+01:00",
         "",
         "No differences.",

@@ -7,6 +7,7 @@ import attrs
 import pytest
 import typer
 
+from quorate.cli.commands.history import states
 from quorate.cli.commands.history.states import EarlierState
 from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import TOPIC
@@ -15,6 +16,7 @@ from quorate.metadata.records import ConfigRecord
 from tests.cli.command import dev_cluster
 from tests.cli.commands.documented_json import check_documented
 from tests.rigs.commands import call_main, quorate
+from tests.rigs.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
@@ -79,13 +81,90 @@ def test_the_plan_and_the_result_name_each_change_and_what_is_left(do):
     ]
 
     document = do(f"{line} --yes --json", code=1).json()
-    check_documented("history restore", document)
     assert [step["done"] for step in document["steps"]] == [True] * 3
     call_main(*shlex.split(document["deleted_topics"][0]["command"])[1:]).checked()
     assert do(f"{line} --yes --accept-risks --remove-added-acls").out.endswith("Made 2 changes.\n")
     (difference,) = do(f"history diff --at {at} --json").json()["changes"]
     assert (difference["name"], [field["name"] for field in difference["fields"]]) == ("gone", ["id"])
     assert "Nothing to restore" in do(line).out
+
+
+def test_a_restore_of_all_ends_with_what_still_differs_and_its_commands_repair_that(do):
+    do("topics create --topic inherits,risky,lost --config flush.ms=7")
+    do("configs alter --broker-defaults --add-config log.retention.ms=2592000000")
+    do("acls add --topic inherits --allow-principal User:old")
+    do("quotas alter --user rest --add-config producer_byte_rate=100")
+    at = _now(do)
+    do("configs alter --broker-defaults --add-config log.retention.ms=3600000,log.cleaner.threads=2")
+    do("configs alter --topic inherits --add-config flush.ms=8")
+    do("configs alter --topic risky --add-config retention.ms=7200000")
+    do("acls remove --topic inherits --yes")
+    do("acls add --topic risky --deny-principal User:new")
+    do("quotas alter --user rest --add-config producer_byte_rate=5")
+    do("topics delete --topic lost --yes")
+    line = f"history restore --at {at} --all"
+
+    planned = do(f"{line} --dry-run", code=1).out.partition("would still differ:\n")[2]
+    assert planned.splitlines()[:3] == [
+        "  Configs of all brokers changed",
+        "    log.retention.ms: 2592000000 -> 3600000",
+        "  This can discard messages. To restore it:",
+    ]
+    document = do(f"{line} --yes --json", code=1).json()
+    assert "restore that first, with --broker-defaults" in document["left_out"][0]["why"]
+    commands = [shlex.split(part["command"])[1:] for part in document["remaining"]]
+    assert (len(commands), "--accept-risks" in str(commands)) == (5, False)
+    shared = call_main(*commands[0], "--yes", "--json").checked().json()
+    assert [field["name"] for part in shared["remaining"] for field in part["fields"]] == [
+        "log.cleaner.threads"
+    ]
+    check_documented("history restore", document | {"steps": document["steps"] + shared["steps"]})
+    wait_until(
+        lambda: "2592000000" in do("configs describe --topic inherits --all").out, "the default applies"
+    )
+    for command in commands[1:]:
+        call_main(*command, *["--yes"] * (command[0] == "history"))
+    (difference,) = do(f"history diff --at {at} --json").json()["changes"]
+    assert (difference["name"], [field["name"] for field in difference["fields"]]) == ("lost", ["id"])
+    assert "It is another topic" in do(f"{line} --yes").out
+
+
+def test_one_change_is_undone_and_the_rest_of_it_is_named(do):
+    def last_offset():
+        return do("history show --json").json()["changes"][-1]["offset"]
+
+    do("acls add --topic one,two --allow-principal User:single --operation Read")
+    offset = last_offset()
+    do("acls add --topic one --allow-principal User:single --operation Write")
+    narrowed = do(f"history restore --change {offset} --topic two --yes").out
+    assert narrowed.startswith(f"Change to undo: offset {offset}, ")
+    assert narrowed.endswith("Made 1 change.\n")
+    assert do(f"history restore --change {offset} --yes").out.endswith("Made 1 change.\n")
+    assert "undone already" in do(f"history restore --change {offset} --yes").out
+    assert [acl["operation"] for acl in do("acls list --principal User:single --json").json()["acls"]] == [
+        "WRITE"
+    ]
+    do("topics create --topic created")
+    assert "removes no topic" in do(f"history restore --change {last_offset()} --yes", code=1).out
+
+
+def test_a_time_before_now_is_repeated_as_its_offset(do, monkeypatch):
+    do("quotas alter --user moving --add-config producer_byte_rate=1")
+    change = do("history show --json").json()["changes"][-1]
+    monkeypatch.setattr(states, "wall_ms", lambda: change["time_ms"] + 600_000)
+    do("quotas alter --user moving --add-config producer_byte_rate=2")
+    do("topics create --topic moving")
+
+    text = do("history restore --at 10m --all --dry-run").out
+    assert text.startswith(f"Earlier state: offset {change['offset']}, ")
+    assert (f"give --at {change['offset']} instead of the time" in text, "10m" in text) == (True, False)
+
+
+def test_the_clusters_first_acl_returns_because_the_controller_allows_nobody_by_default(do):
+    do("acls add --cluster --allow-principal User:deployer --operation Alter")
+    at = _now(do)
+    do("acls remove --cluster --yes")
+    assert do(f"history restore --at {at} --cluster --yes").out.endswith("\n\nMade 1 change.\n")
 
 
 def test_a_selection_without_a_change_shows_what_it_missed(do):
@@ -138,6 +217,9 @@ def test_a_rejected_topic_fails_the_command_and_does_not_hold_back_the_acls(do):
     [
         ("--at 1", "Nothing is selected"),
         ("--all", "either --at or --backup"),
+        ("--at 1 --change 2", "either --at or --backup"),
+        ("--at 1 --all --broker-defaults", "a run of its own"),
+        ("--at 1 --broker 1 --broker-defaults", "a run of its own"),
         ("--at 1 --all --only users", "--only"),
         ("--at 1 --topic a --resource-pattern-type match", "--resource-pattern-type"),
         ("--at 1 --principal app", "--principal"),

@@ -60,7 +60,7 @@ def test_a_deleted_topic_has_its_times_offsets_and_previous_values(log, show):
 
     assert show("--topic", "orders").checked().out.splitlines() == [
         "The retained history begins at offset 0, 2026-03-02 01:00:00+01:00.",
-        "Changes from 2026-03-02 10:00:00+01:00:",
+        f"Changes from 2026-03-02 10:00:00+01:00 (offset {first}):",
         "",
         f"2026-03-02 10:00:00+01:00  offset {first}",
         "  Configs of topic orders changed",
@@ -79,6 +79,7 @@ def test_a_deleted_topic_has_its_times_offsets_and_previous_values(log, show):
         "    retention.ms: 1000 -> (none)",
         "",
         f"The state before a change is at the previous offset: --at {first + 3} for the last.",
+        "`quorate history restore --change OFFSET` undoes one change.",
         "Left out 1 routine change: add --routine.",
     ]
 
@@ -243,3 +244,21 @@ def test_the_offset_for_a_topic_that_was_created_again_is_before_its_deletion(lo
 
     changed = log.write(config("orders", "retention.ms", "5"))
     assert f"--at {changed - 1} for the last.\n{advice}" in show(*words.split()).out
+
+
+def test_a_period_that_begins_beyond_the_log_is_refused(log, tmp_path):
+    def show(*words):
+        return call_main("history", "show", "-d", tmp_path / "node", *words)
+
+    last = log.write(config("orders", "retention.ms", "1000"))
+    log.save(tmp_path / "node")
+    assert "No change matches" in show("--since", last + 1).checked().out
+    for since in (last + 2, log.time_ms, "20260302", "2026-03-02 11:00"):
+        assert "The log does not reach" in show("--since", since).checked(1).err
+
+
+@pytest.mark.parametrize("words", ["show --since", "show --until", "diff --at", "restore --all --at"])
+@pytest.mark.parametrize("time", ["2026-03-02 13:47:32", "13:47 UTC", "10 minutes ago"])
+def test_a_word_after_a_time_asks_for_quotation_marks_and_proposes_no_command(words, time):
+    error = call_main("history", *words.split(), *time.split()).checked(2).err
+    assert ("quotation marks" in error, "--topic" in error) == (True, False)
