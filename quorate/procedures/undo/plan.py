@@ -146,7 +146,7 @@ class _Planner:
         rest = {}
         for key, pair in step.changes.items():
             why = self._why_outdated((owner, key))
-            if isinstance(step, TopicStep) and is_secret_config(TOPIC, key):
+            if owner[0] == TOPIC and is_secret_config(TOPIC, key):
                 why = "its earlier value is hidden. Restore it with --at"
             if why:
                 self.plan.left_out.append((step._replace(changes={key: pair}), why))

@@ -123,7 +123,7 @@ def test_the_commands_of_the_page_bring_back_an_acl_and_a_retention(tmp_path):
 
 
 def _printed_commands(text):
-    return [shlex.split(line)[1:] for line in text.splitlines() if line.startswith("    quorate ")]
+    return [shlex.split(line)[1:] for line in text.splitlines() if line.lstrip().startswith("quorate ")]
 
 
 @pytest.mark.full

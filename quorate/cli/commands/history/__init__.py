@@ -8,7 +8,7 @@ app = lazy_group(
         Entry("diff", "Compares an earlier state with the cluster, or with a backup.", "history.diff:diff"),
         Entry(
             "restore",
-            "Brings back earlier ACLs, configs and quotas, or undoes one change.",
+            "Brings back earlier ACLs, configs and quotas.",
             "history.restore:restore",
         ),
     ),

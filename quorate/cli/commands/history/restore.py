@@ -158,7 +158,7 @@ async def restore(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the plan; change nothing.")] = False,
     yes: YesOption = False,
 ) -> None:
-    """Brings back earlier ACLs, configs and quotas, or undoes one change.
+    """Brings back earlier ACLs, configs and quotas.
 
     Names are exact, so name prefixed and wildcard ACLs and default quotas themselves. --user, --client and --ip select
     quotas. Config keys and quotas that were added since are removed. It creates no topic, restores no credential, and
