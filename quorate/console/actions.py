@@ -4,17 +4,19 @@ and reassignments.
 Each runs a `quorate` command, so it has the same checks, dry run and messages as the command line.
 """
 
+import hashlib
 import json
 import re
 import shlex
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 import trio
 
 from quorate.admin.text import parsing
+from quorate.admin.text.guardrails import guardrail_rows
 from quorate.admin.text.partition_files import assignments_document
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.configs.keys import is_sensitive
@@ -24,6 +26,7 @@ from quorate.metadata.image.image import MetadataImage
 
 _MAX_CONCURRENT_COMMANDS: Final = 4
 _MAX_CONFIGS: Final = 50
+_SUGGESTION: Final = re.compile(r"`quorate [^`]*`")
 
 
 @attrs.frozen
@@ -35,6 +38,8 @@ class Plan:
     """The text that the user must type to confirm: the topic's name if messages may be lost, and otherwise empty."""
     stdin: str = ""
     warning: str = ""
+    replaced: str | None = None
+    """The value that a config has now. The dry run does not show it."""
 
 
 @attrs.frozen
@@ -86,7 +91,7 @@ def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) 
             warning = f"This deletes topic {form.topic} and all its messages."
             return Plan(["topics", "delete", f"--topic={form.topic}"], form.topic, warning=warning)
         case "config":
-            return _config(form)
+            return _config(form, image)
         case "elect":
             kind = form.text("election-type", "preferred|unclean")
             args = ["partitions", "elect-leaders", *form.options("election-type", "topic")]
@@ -128,14 +133,24 @@ def _key_and_value(form: _Form, resource_type: int) -> tuple[str, str]:
     return key, value
 
 
-def _config(form: _Form) -> Plan:
-    is_topic_config = "topic" in form.values
-    key, value = _key_and_value(form, TOPIC if is_topic_config else BROKER)
-    entity = [f"--topic={form.topic}"] if is_topic_config else form.options("broker") or ["--broker-defaults"]
+def _config(form: _Form, image: MetadataImage) -> Plan:
+    resource = (TOPIC, form.topic) if "topic" in form.values else (BROKER, form.text("broker", r"\d*"))
+    key, value = _key_and_value(form, resource[0])
+    entity = form.options("topic" if resource[0] == TOPIC else "broker") or ["--broker-defaults"]
     value = f"[{value}]" if "," in value else value
+    replaced = image.configs.of(*resource).get(key)
     return Plan(
-        ["configs", "alter", *entity, f"--add-config={key}={value}" if value else f"--delete-config={key}"]
+        ["configs", "alter", *entity, f"--add-config={key}={value}" if value else f"--delete-config={key}"],
+        warning=_guardrail_warning(key, replaced, value) if resource == (BROKER, "") else "",
+        replaced=replaced,
     )
+
+
+def _guardrail_warning(key: str, old: str | None, new: str) -> str:
+    for row in guardrail_rows({key: old}, None, None) if old not in (None, new) else ():
+        if row.state == "active":
+            return f"This {'changes' if new else 'lifts'} the guardrail {row.name}={old}, which {row.effect}."
+    return ""
 
 
 def _reassignment(form: _Form, *, cancel: bool) -> Plan:
@@ -153,41 +168,59 @@ def _reassignment(form: _Form, *, cancel: bool) -> Plan:
 class Actions:
     """Previews and applies the console's forms by running `quorate` commands."""
 
-    cluster_options: Sequence[str]
+    cluster_options: Callable[[], Awaitable[Sequence[str]]]
     _limiter: trio.CapacityLimiter = attrs.field(
         factory=lambda: trio.CapacityLimiter(_MAX_CONCURRENT_COMMANDS)
     )
 
-    async def preview(self, values: dict[str, Any], image: MetadataImage) -> object:
-        planned = plan(values, image)
+    async def preview(self, values: dict[str, Any], image: MetadataImage) -> dict[str, str]:
+        return await self._preview(plan(values, image), await self.cluster_options())
+
+    async def apply(self, values: dict[str, Any], image: MetadataImage) -> dict[str, str]:
+        """Makes the change. With the `digest` of a preview, it first checks that a new preview would be the same."""
+        planned, form = plan(values, image), _Form(values)
+        if form.text("confirmation") != planned.confirmation:
+            raise Refused("Nothing was changed.", remedy=f"type {planned.confirmation} to confirm")
+        options = await self.cluster_options()
+        if (digest := form.text("digest")) and digest != (await self._preview(planned, options))["digest"]:
+            raise Refused(
+                "Nothing was changed.",
+                why="the cluster has changed since the preview, which no longer holds",
+                remedy="preview the change again",
+            )
+        return {"output": "\n".join(await self._run(planned, *options)).strip()}
+
+    async def _preview(self, planned: Plan, options: Sequence[str]) -> dict[str, str]:
         pipe = f"echo {shlex.quote(planned.stdin)} | " if planned.stdin else ""
-        messages, output = await self._run(planned, "--dry-run")
+        messages, output = await self._run(planned, *options, "--dry-run")
         notes, label, warnings = messages.partition("warning:")
+        warning = f"{planned.warning}\n{label}{warnings}".strip()
+        # The options occur in suggested commands, and may name other nodes the next time.
+        findings = _SUGGESTION.sub("", repr((output, warning, planned.replaced)))
         return {
-            "command": pipe + shlex.join(["quorate", *planned.args, *self.cluster_options]),
+            "command": pipe + shlex.join(["quorate", *planned.args, *options]),
             "output": f"{notes.strip()}\n{output}".strip(),
-            "warning": f"{planned.warning}\n{label}{warnings}".strip(),
+            "warning": warning,
             "confirmation": planned.confirmation,
+            "digest": hashlib.sha256(findings.encode()).hexdigest(),
         }
 
-    async def apply(self, values: dict[str, Any], image: MetadataImage) -> object:
-        planned = plan(values, image)
-        if _Form(values).text("confirmation") != planned.confirmation:
-            raise Refused("Nothing was changed.", remedy=f"type {planned.confirmation} to confirm")
-        return {"output": "\n".join(await self._run(planned)).strip()}
+    async def _run(self, planned: Plan, *options: str) -> tuple[str, str]:
+        """Returns the command's stderr and stdout.
 
-    async def _run(self, planned: Plan, *more: str) -> tuple[str, str]:
-        """Returns the command's stderr and stdout."""
+        A command passes its --dry-run on to those that it suggests. That is undone, because the user did not type it.
+        """
         async with self._limiter:
             process = await trio.run_process(
-                [sys.executable, "-P", "-m", "quorate", *planned.args, *self.cluster_options, *more],
+                [sys.executable, "-P", "-m", "quorate", *planned.args, *options],
                 stdin=planned.stdin.encode(),
                 capture_stdout=True,
                 capture_stderr=True,
                 check=False,
             )
         warnings, output = (
-            data.decode(errors="replace").strip() for data in (process.stderr, process.stdout)
+            data.decode(errors="replace").strip().replace(" --dry-run`", "`")
+            for data in (process.stderr, process.stdout)
         )
         if process.returncode != 0:
             raise Refused(f"{output}\n{warnings}".strip())

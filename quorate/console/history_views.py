@@ -3,7 +3,7 @@ timeline of partition health, and the quorum's leader elections (pure).
 """
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import Final
 
 import attrs
@@ -14,7 +14,6 @@ from quorate.console.restore_command import restore_command
 from quorate.history.changes import Change, changes_between, describe
 from quorate.history.replay import Step, moment_of_step
 from quorate.history.selection import Selection
-from quorate.history.state import State
 from quorate.history.subjects import FIELDS
 
 _STEPS_PER_PAGE: Final = 30
@@ -38,7 +37,14 @@ class Filter(Selection):
         exact = not topic or any(
             step.state.image.topics.by_name(topic) for step in reversed(query.window.steps)
         )
-        return cls(topic, exact, query.number("broker"), query.text("kind"), bool(query.text("problems")))
+        return cls(
+            topic,
+            exact,
+            query.number("broker"),
+            query.text("kind"),
+            bool(query.text("problems")),
+            matching_topics=() if exact else _topics_containing(query.window.steps, topic),
+        )
 
     def select(self, changes: Sequence[Change]) -> list[Change]:
         """Returns the changes of a batch that match. A topic filter puts the broker changes that explain them
@@ -51,14 +57,29 @@ class Filter(Selection):
         return [change for change in changes if change.kind == "broker" and change.key in brokers] + selected
 
 
-def _described(change: Change, offset: int, before: State, after: State, limit: int) -> Document:
-    return describe(change, before, after, limit) | {
-        "restore": restore_command(change, offset, before, after)
-    }
+def _topics_containing(steps: Sequence[Step], text: str) -> list[str]:
+    """Returns the sorted names of the current and former topics that contain a text, in any case."""
+    later = (change.key for step in steps for change in step.changes if change.kind == "topic")
+    names, lower = {*steps[0].state.image.topics.names(), *later}, text.lower()
+    return sorted(name for name in names if lower in name.lower())
 
 
-def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change], count: int = 1) -> Document:
-    """Describes the changes of the `count` steps that end at `index`."""
+def find(query: Query) -> Document:
+    """Returns the current or former topic that has exactly this name, or else the only one that differs in case."""
+    text = query.text("topic")
+    names = [name for name in _topics_containing(query.window.steps, text) if name.lower() == text.lower()]
+    return {"topic": text if text in names else names[0] if len(names) == 1 else None}
+
+
+def step_document(
+    query: Query,
+    index: int,
+    changes: Sequence[Change],
+    count: int = 1,
+    partitions: Container[int] | None = None,
+) -> Document:
+    """Describes the changes of the `count` steps that end at `index`. `partitions` is as for `describe`."""
+    steps = query.window.steps
     step, before = steps[index], steps[index - count].state
     first, shown = steps[index - count + 1].first, changes[:_CHANGES_PER_STEP]
     return {
@@ -66,20 +87,24 @@ def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change], 
         "last": step.last,
         "span": {"from": moment_of_step(steps, first - 1), "at": moment_of_step(steps, step.last)},
         "time": step.time_ms,
-        "changes": [_described(change, first - 1, before, step.state, 6 // len(shown)) for change in shown],
+        "changes": [
+            describe(change, before, step.state, 6 // len(shown), partitions)
+            | {"restore": restore_command(change, first - 1, before, step.state)}
+            for change in shown
+        ],
         "more": len(changes) - len(shown),
     }
 
 
-def newest_steps(steps: Sequence[Step], last: int, change_filter: Filter) -> Iterator[Document]:
-    index = last
+def newest_steps(query: Query, last: int, change_filter: Filter) -> Iterator[Document]:
+    steps, index = query.window.steps, last
     while index > 0:
         changes, count = steps[index].changes, 1
         if _continues_user_change(steps, index):
             users = [(change.kind, change.key) for change in changes]
             changes, count = changes_between(steps[index - 2].state, steps[index].state, users), 2
         if selected := change_filter.select(changes):
-            yield step_document(steps, index, selected, count)
+            yield step_document(query, index, selected, count)
         index -= count
 
 
@@ -112,7 +137,7 @@ def _credential_edits(before: Step, step: Step) -> dict[str, set[tuple[str, bool
 def history(query: Query) -> Document:
     """Returns one page of the changes that match the query, newest first."""
     last = min(query.index, query.window.index_at(query.text("until")))
-    matching_steps = newest_steps(query.window.steps, last, Filter.of(query))
+    matching_steps = newest_steps(query, last, Filter.of(query))
     steps = list(itertools.islice(matching_steps, _STEPS_PER_PAGE))
     return {"steps": steps, "older": next((step["span"]["at"] for step in matching_steps), None)}
 
@@ -122,23 +147,19 @@ def compare(query: Query) -> Document:
     window, change_filter = query.window, Filter.of(query)
     first, last = sorted((window.index_at(query.text("from")) if query.text("from") else 0, query.index))
     before, after = window.steps[first], window.steps[last]
-    about_topic = Filter(change_filter.topic, change_filter.exact).accepts
+    about_topic = attrs.evolve(change_filter, broker=None, kind="", problems=False).accepts
     between = window.steps[first + 1 : last + 1]
     subjects = {
         (change.kind, change.key) for step in between for change in step.changes if about_topic(change)
     }
     selected = change_filter.select(changes_between(before.state, after.state, subjects))
     shown, page = query.page(selected)
+    limit = 1_000 if change_filter.topic and change_filter.exact else 6
     return {
         "moments": [{"offset": step.last, "time": step.time_ms} for step in (before, after)],
         "changes": [
-            _described(
-                change,
-                before.batch_last,
-                before.state,
-                after.state,
-                1_000 if change_filter.topic and change_filter.exact else 6,
-            )
+            describe(change, before.state, after.state, limit)
+            | {"restore": restore_command(change, before.batch_last, before.state, after.state)}
             for change in shown
         ],
         "page": page,
@@ -165,8 +186,10 @@ def timeline(query: Query) -> Document:
         tone = "" if absent else worst.tone
         buckets.append({"end": end, "batches": last - first, "tone": tone, "moment": moment})
         first = last
-    step = window.steps[query.index]
-    return {"start": start, "topic": topic, "buckets": buckets, "offset": step.last, "time": step.time_ms}
+    # The state before a change is named after that change, because the previous one may be hours older.
+    step = window.steps[min(query.index + query.is_before_change, len(window.steps) - 1)]
+    offset = step.first if query.is_before_change else step.last
+    return {"start": start, "topic": topic, "buckets": buckets, "offset": offset, "time": step.time_ms}
 
 
 def quorum(query: Query) -> Document:

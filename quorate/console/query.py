@@ -17,6 +17,7 @@ Document = dict[str, Any]
 
 _NUMBER: Final = re.compile(r"-?[0-9]+(,[0-9]{3})*(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _DIGITS: Final = re.compile(r"[0-9]+")
+_BEFORE: Final = re.compile(r"b[0-9]{1,19}")
 _COMPARED_CHARACTERS: Final = 300
 
 
@@ -57,9 +58,16 @@ class Query:
         column = order.removeprefix("-")
         return sorted(rows, key=lambda row: _natural_key(row.get(column, "")), reverse=order != column)
 
+    @property
+    def is_before_change(self) -> bool:
+        """Whether the requested moment is "b" and the first offset of a step, which means the state before it."""
+        return bool(_BEFORE.fullmatch(self.text("at")))
+
     @functools.cached_property
     def index(self) -> int:
         """The index of the step at the requested moment."""
+        if self.is_before_change:
+            return self.window.index_at(f"s{int(self.text('at')[1:]) - 1}")
         return self.window.index_at(self.text("at"))
 
     @property

@@ -5,6 +5,7 @@ from typing import Final
 
 from quorate.history.changes import Change
 from quorate.history.state import State
+from quorate.history.subjects import names_token
 from quorate.metadata.acls.permissions import Acl, Pattern, Resource
 from quorate.metadata.image.configs import TOPIC
 from quorate.procedures.undo.plan import THROTTLES
@@ -49,6 +50,8 @@ def _acl_selection(acl: Acl, *, is_added: bool) -> list[str]:
         acl.resource_type == Resource.TOPIC and "," in names[0]
     ):
         return []  # the command would trim or split the name, and select other ACLs
+    if names_token(acl):
+        return []  # the console does not know the token's id
     option = _RESOURCE_OPTIONS.get(acl.resource_type)
     return [
         f"{option}={acl.resource_name}" if option else "--cluster",

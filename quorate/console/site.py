@@ -12,6 +12,7 @@ import trio
 from quorate.admin.client.quorum_health import DISPLAY_NAMES
 from quorate.console import config_views, history_views, partition_list, state_views
 from quorate.console.actions import Actions
+from quorate.console.connection_options import ConnectionOptions
 from quorate.console.query import Document, Query
 from quorate.console.sources import HistorySource
 from quorate.history.subjects import KINDS
@@ -23,11 +24,11 @@ _MAX_CONCURRENT_VIEWS: Final = 4
 
 
 def console_site(
-    sources: Sequence[HistorySource], actions: Actions | None, cluster_options: Sequence[str] = ()
+    sources: Sequence[HistorySource], actions: Actions | None, connection: ConnectionOptions | None = None
 ) -> Site:
     """Builds the console's site. Without `actions`, it has no route that changes anything.
 
-    `cluster_options` end each command that the page prints. Files have none, so the reader must name the cluster.
+    The options of `connection` end each printed command. Files have none, so the reader must name the cluster.
     """
     limiter = trio.CapacityLimiter(_MAX_CONCURRENT_VIEWS)
     by_number = {str(number): source for number, source in enumerate(sources)}
@@ -46,7 +47,8 @@ def console_site(
         source = source_of(parameters)
         if parameters.get("seen") == str(source.version):
             await source.wait_for_change()
-        return source.status() | constants
+        options = connection.latest if connection else ["--bootstrap=HOST:PORT"]
+        return source.status() | constants | {"cluster_options": shlex.join(options)}
 
     async def samples(parameters: dict[str, Any]) -> object:
         return list(source_of(parameters).samples)
@@ -64,10 +66,7 @@ def console_site(
         name="console",
         folder=pathlib.Path(__file__).parent / "page",
         template="console.html",
-        context={
-            "kinds": sorted(KINDS),
-            "cluster_options": shlex.join(cluster_options or ["--bootstrap=HOST:PORT"]),
-        },
+        context={"kinds": sorted(KINDS)},
         reads={
             "status": status,
             "samples": samples,
@@ -89,6 +88,7 @@ def _views() -> dict[str, Callable[[Query], Document]]:
         "table": search.table,
         "history": history_views.history,
         "compare": history_views.compare,
+        "find": history_views.find,
         "timeline": history_views.timeline,
         "quorum": history_views.quorum,
     }

@@ -68,7 +68,7 @@ class HistorySource(abc.ABC):
 
     def __init__(self, name: str, budget_bytes: int, warn: Warn) -> None:
         self.name = name
-        self._whole = History(budget_bytes)
+        self._whole = History(budget_bytes, hides_token_acls=True)
         self.history = self._whole
         """The history that the page shows."""
         self.loading = True
@@ -104,7 +104,7 @@ class HistorySource(abc.ABC):
             is_usable = await self._read_from_oldest()
             self._reading_partial.cancel()
         if not is_usable:
-            self._whole, self._bytes_read = History(self._whole.budget_bytes), 0
+            self._whole, self._bytes_read = History(self._whole.budget_bytes, hides_token_acls=True), 0
             try:
                 await self._read(from_newest=True)
             except Exception as error:  # noqa: BLE001 - the page shows it
@@ -159,7 +159,9 @@ class HistorySource(abc.ABC):
             task_status.started()
 
     def _begin_partial(self) -> History:
-        self.history = History(self._whole.budget_bytes // _PARTIAL_BUDGET_DIVISOR, is_partial=True)
+        self.history = History(
+            self._whole.budget_bytes // _PARTIAL_BUDGET_DIVISOR, is_partial=True, hides_token_acls=True
+        )
         return self.history
 
     def _show_whole(self) -> None:

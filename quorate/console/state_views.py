@@ -5,18 +5,18 @@ tables of topics, brokers, configs, ACLs, users, quotas and features (pure).
 import functools
 import itertools
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from quorate.admin.text.broker_state import NOT_REGISTERED
 from quorate.admin.text.guardrails import guardrail_rows
 from quorate.console.config_views import broker_configs, description, topic_configs
 from quorate.console.guardrail_view import LEADER_STATES, guardrails
-from quorate.console.history_views import Filter, newest_steps, step_document
+from quorate.console.history_views import Filter, newest_steps
+from quorate.console.onsets import onsets
 from quorate.console.partition_list import partitions_of
 from quorate.console.query import Document, Query
-from quorate.history.replay import Step
-from quorate.history.state import State, min_isr, partition_health
+from quorate.history.state import State
 from quorate.history.subjects import (
     FIELDS,
     Fields,
@@ -105,7 +105,7 @@ def overview(query: Query) -> Document:
         "brokers": list(_brokers(state)),
         "unhealthy_count": len(state.unhealthy),
         "unhealthy": [_topic_row(state, name) for name in worst],
-        "steps": list(itertools.islice(newest_steps(query.window.steps, query.index, Filter()), 8)),
+        "steps": list(itertools.islice(newest_steps(query, query.index, Filter()), 8)),
     }
 
 
@@ -138,7 +138,7 @@ def topic(query: Query) -> Document:
     """Returns a topic's page: its partitions, configs, ACLs and latest changes."""
     name, state = query.text("topic"), query.state
     topic_image = state.image.topics.by_name(name)
-    steps = list(itertools.islice(newest_steps(query.window.steps, query.index, Filter(name)), 8))
+    steps = list(itertools.islice(newest_steps(query, query.index, Filter(name)), 8))
     if topic_image is None:
         return {"name": name, "id": None, "steps": steps}
     acls = _sorted(acl_fields(acl) for acl in state.image.acls.ids if acl_covers(acl, name))
@@ -151,37 +151,8 @@ def topic(query: Query) -> Document:
         "acls": query.sorted_rows(acls, "sort.acls")[:100],
         "acl_count": len(acls),
         "steps": steps,
-        "onsets": list(_onsets(query, topic_image)),
+        "onsets": list(onsets(query, topic_image)),
     }
-
-
-def _onsets(query: Query, topic: TopicImage) -> Iterator[Document]:
-    """Yields the batches since which partitions have been unavailable, and under-replicated if that is longer."""
-    steps, name, shown = query.window.steps, topic.name, None
-    for tones in (("bad",), ("warn", "bad")):
-        index = _onset(steps, query.index, topic, tones)
-        if index is not None and index != shown:
-            changes, shown = Filter(name).select(steps[index].changes), index
-            yield {"tone": tones[0], "step": step_document(steps, index, changes) if index else None}
-
-
-def _onset(steps: Sequence[Step], last: int, topic: TopicImage, tones: tuple[str, ...]) -> int | None:
-    """Returns the earliest step since which one partition has always had one of these tones, if any has it now."""
-    affected, required = set(range(topic.partition_count)), -1
-    for index in range(last, -1, -1):
-        state = steps[index].state
-        earlier = state.image.topics.by_name(topic.name)
-        if earlier is None or state.health_of(topic.name).tone not in tones:
-            return None if index == last else index + 1
-        later_required, required = required, min_isr(state.image, topic.name)
-        for number in earlier.differences(topic) if required == later_required else [*affected]:
-            partition = earlier.partition(number)
-            if partition is None or partition_health(partition, required).tone not in tones:
-                affected.discard(number)
-        if not affected:
-            return index + 1
-        topic = earlier
-    return 0
 
 
 def broker(query: Query) -> Document:
@@ -195,7 +166,7 @@ def broker(query: Query) -> Document:
         "facts": _broker_row(state, id),
         "marks": [row._asdict() for row in guardrail_rows(marks, None, None) if row.state == "active"],
         "configs": broker_configs(state.image, id),
-        "steps": list(itertools.islice(newest_steps(query.window.steps, query.index, Filter(broker=id)), 5)),
+        "steps": list(itertools.islice(newest_steps(query, query.index, Filter(broker=id)), 5)),
     }
 
 

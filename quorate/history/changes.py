@@ -4,13 +4,16 @@ other item, with a severity (pure).
 Each is stored as a small `Change`, and described only when it is shown.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Any, Final, NamedTuple
 
+from quorate.admin.client.config_losses import inherited, losses
 from quorate.admin.text.broker_state import FENCED, SHUTTING_DOWN, UNFENCED
 from quorate.history.state import HEALTHY, MIN_ISR, State, changed_partitions, min_isr, partition_health
 from quorate.history.subjects import FIELDS, KINDS, Fields, Subject, listed, name_of, partition_fields
 from quorate.metadata.acls.permissions import Permission
+from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.configs.losses import DEFAULT_KEYS, LOSSES
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.configs import BROKER, TOPIC
@@ -78,14 +81,12 @@ def change_of(before: State, after: State, kind: str, key: Any) -> Change | None
                 verb, tone = _broker_change(old_broker, new_broker)
         case "topic" if old and old["id"] != new.get("id"):
             verb, tone = "deleted and created again" if new else verb, "warn"
-        case "config" if key[0] == BROKER and key[1].isdecimal():
-            brokers = frozenset({int(key[1])})
-        case "config" if old.get(MIN_ISR) == new.get(MIN_ISR):
-            pass  # no other config changes the health
-        case "config" if key == (BROKER, ""):
-            tone = "bad" if after.health.below_min_isr > before.health.below_min_isr else ""
-        case "config" if key[0] == TOPIC and after.image.topics.by_name(key[1]):
-            tone = _health_tone(before, after, key[1])
+        case "config":
+            if key[0] == BROKER and key[1].isdecimal():
+                brokers = frozenset({int(key[1])})
+            tone = _min_isr_tone(before, after, key) if old.get(MIN_ISR) != new.get(MIN_ISR) else ""
+            if tone != "bad" and _discards_messages(before, after, key):
+                tone = "warn"
         case "acl" if bool(new) == (key.permission_type == Permission.DENY):
             tone = "warn"
         case "user" if old.items() - new.items():  # a credential no longer works
@@ -93,6 +94,32 @@ def change_of(before: State, after: State, kind: str, key: Any) -> Change | None
         case "quorum" if old["epoch"] != new["epoch"]:
             verb = f"elected controller {new['leader']}"
     return Change(kind, key, verb, tone, brokers)
+
+
+def _min_isr_tone(before: State, after: State, resource: tuple[int, str]) -> str:
+    if resource == (BROKER, ""):
+        return "bad" if after.health.below_min_isr > before.health.below_min_isr else ""
+    exists = resource[0] == TOPIC and after.image.topics.by_name(resource[1])
+    return _health_tone(before, after, resource[1]) if exists else ""
+
+
+def _discards_messages(before: State, after: State, resource: tuple[int, str]) -> bool:
+    """Tells whether a change of configs can delete messages, if the brokers' files keep Kafka's defaults."""
+    kind, name = resource
+    old, new = before.image.configs.of(kind, name), after.image.configs.of(kind, name)
+    keys = {TOPIC: LOSSES.keys(), BROKER: DEFAULT_KEYS.keys()}.get(kind, ())
+    if all(old.get(key) == new.get(key) for key in keys):
+        return False
+    if kind == TOPIC:
+        defaults = _inherited(after, "")
+        is_same_topic = before.image.topics.key_of(name) == after.image.topics.key_of(name)
+        return is_same_topic and any(losses({**defaults, **old}, {**defaults, **new}))
+    return any(losses(_inherited(before, name), _inherited(after, name)))
+
+
+def _inherited(state: State, broker: str) -> dict[str, str]:
+    sources = {ConfigSource.DYNAMIC_DEFAULT_BROKER: "", ConfigSource.DYNAMIC_BROKER: broker}
+    return inherited({source: state.image.configs.of(BROKER, name) for source, name in sources.items()})
 
 
 def _broker_change(old: BrokerRegistration, new: BrokerRegistration) -> tuple[str, str]:
@@ -143,8 +170,13 @@ def _moved_brokers(old: PartitionRegistration | None, new: PartitionRegistration
     return ({*old.isr} ^ {*new.isr}) | ({*old.replicas} ^ {*new.replicas}) | ({old.leader} ^ {new.leader})
 
 
-def describe(change: Change, before: State, after: State, limit: int) -> dict[str, Any]:
-    """Describes a change with its old and new values. It includes only a topic's `limit` least healthy partitions."""
+def describe(
+    change: Change, before: State, after: State, limit: int, partitions: Container[int] | None = None
+) -> dict[str, Any]:
+    """Describes a change with its old and new values.
+
+    It lists only a topic's `limit` least healthy partitions, out of `partitions` if that is given.
+    """
     kind, key, topic = change.kind, change.key, change.topic
     if kind == "partition":
         changed = list(changed_partitions(before.image.topics.by_name(key), after.image.topics.by_name(key)))
@@ -152,9 +184,10 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
         changed.sort(
             key=lambda entry: partition_health(entry[2], required) if entry[2] else HEALTHY, reverse=True
         )
+        wanted = [entry for entry in changed if partitions is None or entry[0] in partitions]
         lines = [
             {"label": f"{key}-{index}", **_displayed_fields(partition_differences(old, new), limit)}
-            for index, old, new in changed[:limit]
+            for index, old, new in wanted[:limit]
         ]
         more = len(changed) - len(lines)
     else:
@@ -162,7 +195,12 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
             [_displayed_fields(_differences(FIELDS[kind](before, key), FIELDS[kind](after, key)), limit)],
             0,
         )
-    shows_health = kind == "partition" or (kind == "config" and change.tone)
+    shows_health = kind == "partition" or (
+        kind == "config"
+        and change.tone
+        and topic
+        and min_isr(before.image, topic) != min_isr(after.image, topic)
+    )
     health = after.health_of(topic) if topic and shows_health else None
     return {
         "kind": kind,

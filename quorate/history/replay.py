@@ -18,7 +18,7 @@ from quorate.admin.text.record_text import time_text
 from quorate.history.changes import Change, changes_between, topic_of
 from quorate.history.memory import unshared_bytes
 from quorate.history.state import Quorum, State, advance, first_state
-from quorate.history.subjects import Subject
+from quorate.history.subjects import Subject, names_token
 from quorate.metadata import records as r
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import CannotReplay
@@ -33,7 +33,7 @@ from quorate.metadata.image.transactions import TransactionReader
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.declare import REDACTED
-from quorate.metadata.records.redaction import without_secrets
+from quorate.metadata.records.redaction import redacted_id, without_secrets
 
 _Records = Sequence[tuple[int, r.AnyRecord | Run]]
 """Records with their offsets. A run of partition records has the offset of its first."""
@@ -143,12 +143,15 @@ class History:
         is_partial: bool = False,
         on_step: Callable[[State, Step], None] | None = None,
         boundaries: Set[int] = frozenset(),
+        hides_token_acls: bool = False,
     ) -> None:
         """Creates an empty history. A partial one is shown only until the whole log has been replayed.
 
         With `on_step`, it keeps only the last step, and passes on each step with the state before it. No step has
-        records on both sides of one of the `boundaries`.
+        records on both sides of one of the `boundaries`. With `hides_token_acls`, an ACL on a delegation token has the
+        placeholder of its id, and so cannot be restored.
         """
+        self._hides_token_acls = hides_token_acls
         self._on_step, self._boundaries = on_step, boundaries
         self.budget_bytes = budget_bytes
         self.is_partial = is_partial
@@ -189,7 +192,10 @@ class History:
 
     def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
         """Discards the history, and restarts it from a snapshot. Raises `CannotReplay` if that is damaged."""
-        loader, quorum = SnapshotLoad(id, _redacted), Quorum(epoch=id.epoch)
+        loader, quorum = (
+            SnapshotLoad(id, lambda records: self._shown(_redacted(records))),
+            Quorum(epoch=id.epoch),
+        )
         control: list[RecordBatch] = []
 
         def keeping_control() -> Iterator[RecordBatch]:
@@ -224,11 +230,14 @@ class History:
                 self._replay(batch, part)
         self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
 
+    def _shown(self, records: Sequence[r.AnyRecord | Run]) -> Sequence[r.AnyRecord | Run]:
+        return [*map(_without_token_id, records)] if self._hides_token_acls else records
+
     def _visible_records(self, batch: RecordBatch) -> _Records:
         """Returns the records that take effect with this batch. A transaction's records wait until it ends."""
         visible: list[tuple[int, r.AnyRecord | Run]] = []
         for part, first, _, records in self._transactions.split(batch.base_offset, records_and_runs(batch)):
-            self._pending_records += _numbered(records, first)
+            self._pending_records += _numbered(self._shown(records), first)
             if part in ("visible", "end"):
                 visible += self._pending_records
             if part != "held":
@@ -301,6 +310,12 @@ def explaining_errors(end_offset: Callable[[], int]) -> Iterator[None]:
 
 def _redacted(records: Sequence[r.AnyRecord | Run]) -> list[r.AnyRecord | Run]:
     return [record if isinstance(record, Run) else without_secrets(record) for record in records]
+
+
+def _without_token_id(record: r.AnyRecord | Run) -> r.AnyRecord | Run:
+    if isinstance(record, r.AccessControlEntryRecord) and names_token(record):
+        return attrs.evolve(record, resource_name=redacted_id(record.resource_name))
+    return record
 
 
 def _numbered(records: Iterable[r.AnyRecord | Run], offset: int) -> Iterator[tuple[int, r.AnyRecord | Run]]:

@@ -1,10 +1,14 @@
 """Selects changes by what they are about, and tells the routine ones from the others (pure)."""
 
+import bisect
+from collections.abc import Sequence
+
 import attrs
 
 from quorate.history.changes import Change
 from quorate.history.state import State, changed_partitions
 from quorate.history.subjects import FIELDS, acl_covers
+from quorate.metadata.acls.permissions import Acl, Resource
 from quorate.metadata.image.configs import BROKER
 
 
@@ -18,6 +22,8 @@ class Selection:
     kind: str = ""
     problems: bool = False
     principal: str = ""
+    matching_topics: Sequence[str] = ()
+    """Without `exact`, the sorted names that contain `topic`. The ACLs on their prefixes match too."""
 
     def accepts(self, change: Change) -> bool:
         if (self.kind and change.kind != self.kind) or (self.problems and change.tone not in ("bad", "warn")):
@@ -31,10 +37,17 @@ class Selection:
         if not self.topic:
             return True
         if change.kind == "acl":
-            return acl_covers(change.key, self.topic)
+            return self._accepts_acl(change.key)
         return (
             change.topic == self.topic if self.exact else self.topic.lower() in (change.topic or "").lower()
         )
+
+    def _accepts_acl(self, acl: Acl) -> bool:
+        if self.exact or acl.resource_type != Resource.TOPIC:
+            return acl_covers(acl, self.topic)
+        first = bisect.bisect_left(self.matching_topics, acl.resource_name)
+        names = self.topic, *self.matching_topics[first : first + 1]
+        return self.topic.lower() in acl.resource_name.lower() or any(acl_covers(acl, name) for name in names)
 
 
 def _applies_to(change: Change, principal: str) -> bool:

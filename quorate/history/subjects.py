@@ -15,7 +15,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.settings import QuotaKey
-from quorate.metadata.records import BrokerEndpoint, MigrationOrder
+from quorate.metadata.records import AccessControlEntryRecord, BrokerEndpoint, MigrationOrder
 from quorate.metadata.records.features import METADATA_VERSION, describe_level
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 
@@ -47,6 +47,11 @@ def acl_covers(acl: Acl, topic: str) -> bool:
         return False
     prefixed = acl.pattern_type == Pattern.PREFIXED
     return topic.startswith(acl.resource_name) if prefixed else acl.resource_name in (topic, "*")
+
+
+def names_token(acl: Acl | AccessControlEntryRecord) -> bool:
+    """Tells whether an ACL's resource name is the id of a delegation token, or a part of one."""
+    return acl.resource_type == Resource.DELEGATION_TOKEN and acl.resource_name != "*"
 
 
 def acl_fields(acl: Acl) -> Fields:

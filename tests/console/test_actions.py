@@ -1,3 +1,5 @@
+from unittest.mock import AsyncMock
+
 import pytest
 
 from quorate.console import partition_list
@@ -5,9 +7,10 @@ from quorate.console.actions import Actions, plan
 from quorate.console.query import Query
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import ExplainedError
+from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import TopicRecord
-from tests.history.logs import Log
+from tests.history.logs import Log, config
 
 
 @pytest.mark.parametrize(
@@ -44,7 +47,9 @@ def test_the_config_form_brackets_a_list_and_deletes_an_empty_value():
 async def test_deletion_and_unclean_election_need_the_topic_name_as_confirmation(action):
     form = {"action": action, "topic": "orders", "partition": 0, "election-type": "unclean"}
     with pytest.raises(Refused, match="type orders to confirm"):
-        await Actions(["--help"]).apply(form | {"confirmation": "yes"}, MetadataImage.EMPTY)
+        await Actions(AsyncMock(return_value=["--help"])).apply(
+            form | {"confirmation": "yes"}, MetadataImage.EMPTY
+        )
 
 
 @pytest.mark.parametrize("action", ["delete", "alter", "config", "elect", "reassign", "cancel"])
@@ -78,3 +83,30 @@ def test_no_form_acts_on_another_topic_than_the_page_showed(action):
 def test_a_bad_number_is_reported_in_the_words_of_the_form(form, message):
     with pytest.raises(ExplainedError, match=message):
         plan(form | {"topic": "orders"})
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "warning"),
+    [
+        (
+            "protect.topic.orders",
+            "",
+            "This lifts the guardrail protect.topic.orders=true, which protects topic orders.",
+        ),
+        (
+            "max.partitions",
+            "99",
+            "This changes the guardrail max.partitions=9, which caps the partitions of the cluster.",
+        ),
+        ("max.partitions", "9", ""),
+        ("protect.topic.other", "", ""),
+        ("protect.topic.other", "true", ""),
+    ],
+)
+def test_a_broker_config_that_is_a_guardrail_comes_with_a_warning(name, value, warning):
+    log = Log()
+    for key, text in (("protect.topic.orders", "true"), ("max.partitions", "9")):
+        log.write(config("", f"quorate.guard.{key}", text, BROKER))
+
+    form = {"action": "config", "broker": "", "key": f"quorate.guard.{name}", "value": value}
+    assert plan(form, log.image()).warning == warning

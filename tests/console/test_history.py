@@ -10,12 +10,13 @@ from quorate.disks.metadata_logs.new_directory import sealed
 from quorate.history.replay import History
 from quorate.history.state import Health
 from quorate.metadata import records as r
-from quorate.metadata.acls.permissions import Permission
+from quorate.metadata.acls.permissions import Pattern, Permission, Resource
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.builder import ImageBuilder
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.guardrails import ON, PREFIX, GuardrailKind
+from quorate.metadata.records.redaction import redacted_id
 from tests.history.logs import MIN_ISR, Log, config
 
 
@@ -128,7 +129,7 @@ def test_compare_attributes_a_health_change_to_the_partition_and_not_to_a_config
     log.write(log.change("orders", 0, leader=-1))
     found = ask(history_views.compare, log, **{"from": before})["changes"]
     assert [(one["tone"], one["health"]) for one in found] == [
-        ("", None),
+        ("warn", None),
         ("bad", Health(leaderless=1, below_min_isr=1)),
     ]
 
@@ -252,3 +253,91 @@ def test_a_guardrail_is_active_only_if_the_log_shows_that_it_can_act(log, config
     )["rows"]
 
     assert {PREFIX + row["guardrail"]: row["state"] for row in rows} == expected
+
+
+def literal_acl(log, kind, name):
+    resource = {"resource_type": int(kind), "resource_name": name, "pattern_type": int(Pattern.LITERAL)}
+    right = {"principal": "User:a", "host": "*", "operation": 3, "permission_type": 3}
+    return r.AccessControlEntryRecord(id=log.new_id(), **resource, **right)
+
+
+@pytest.mark.parametrize("text", ["orders-r", "RETRY"])
+def test_a_part_of_a_name_selects_the_acls_of_the_topics_that_have_it(log, text):
+    for kind, name in (
+        (Resource.TOPIC, "orders-retry"),
+        (Resource.GROUP, "orders-retry"),
+        (Resource.TOPIC, "orders"),
+    ):
+        log.write(literal_acl(log, kind, name))
+    for prefix in ("ord", "orders-x"):
+        log.acl(prefix, "User:a")
+
+    assert [change["name"].partition(" on ")[2] for change in changes(log, topic=text, kind="acl")] == [
+        "topic prefix ord",
+        "topic orders-retry",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "key", "value", "is_shown"),
+    [
+        (TOPIC, "orders", "retention.ms", "1000", True),
+        (TOPIC, "orders", "retention.ms", "-1", False),
+        (TOPIC, "orders", "retention.ms", None, True),
+        (TOPIC, "orders", "cleanup.policy", "compact", True),
+        (TOPIC, "orders", "segment.ms", "1000", False),
+        (TOPIC, "orders-retry", "retention.ms", "6000", False),
+        (TOPIC, "orders-retry", "retention.ms", "4000", True),
+        (BROKER, "", "log.retention.ms", "4000", True),
+        (BROKER, "", "log.retention.ms", None, False),
+        (BROKER, "101", "log.retention.bytes", "4000", True),
+    ],
+)
+def test_a_config_that_can_discard_messages_is_a_warning(log, kind, name, key, value, is_shown):
+    log.write(config("", "log.retention.ms", "5000", BROKER), config("orders", "retention.ms", "9000"))
+    offset = log.write(config(name, key, value, kind))
+
+    assert (ask(history_views.history, log, problems=1)["steps"][0]["last"] == offset) == is_shown
+
+
+def test_the_configs_of_a_new_or_deleted_topic_are_no_warning(log):
+    log.write(r.TopicRecord(name="new", topic_id=log.topic_id("new")), config("new", "retention.ms", "1"))
+    log.write(config("orders", "retention.ms", "-1"))
+    log.delete("orders")
+
+    assert summaries(log, problems=1) == ["topic orders deleted"]
+
+
+def test_the_state_before_a_change_is_named_after_that_change(log):
+    log.time_ms += 3_600_000
+    first = log.end
+    log.write(config("orders", "retention.ms", "1"), config("orders", "retention.ms", "2"))
+
+    for offset, value in ((first, None), (first + 1, "1")):
+        moment = ask(history_views.timeline, log, at=f"b{offset}")
+        assert (moment["offset"], moment["time"]) == (offset, log.time_ms)
+        state = Query(log.history().window(), {"at": f"b{offset}"}).state
+        assert state.image.configs.of(TOPIC, "orders").get("retention.ms") == value
+
+
+def test_a_search_prefers_the_exact_name_and_then_another_case(log):
+    log.create("Orders")
+    log.delete("orders-retry")
+    found = {"orders": "orders", "ORDERS": None, "ORDERS-RETRY": "orders-retry", "retry": None}
+
+    assert {text: ask(history_views.find, log, topic=text)["topic"] for text in found} == found
+
+
+def test_an_acl_on_a_token_does_not_keep_its_id(log, monkeypatch):
+    monkeypatch.setitem(copyreg.dispatch_table, struct.Struct, lambda one: (struct.Struct, (one.format,)))
+    log.write(*(literal_acl(log, Resource.DELEGATION_TOKEN, name) for name in ("hunter2", "*")))
+    replayed, loaded = History(1 << 20, hides_token_acls=True), History(1 << 20, hides_token_acls=True)
+    for batch in log.batches:
+        replayed.add(batch)
+    id = OffsetAndEpoch(log.end, log.epoch)
+    loaded.load_snapshot(id, sealed(id, log.image(), None))
+
+    for history in (replayed, loaded):
+        assert b"hunter2" not in pickle.dumps(history)
+        names = {acl.resource_name for acl in history.window().steps[-1].state.image.acls.ids}
+        assert names == {"*", redacted_id("hunter2")}

@@ -13,6 +13,7 @@ from playwright.sync_api import Page, expect
 from quorate.admin.client.quorum_health import DISPLAY_NAMES
 from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
+from quorate.metadata.records import AccessControlEntryRecord
 from quorate.procedures.backups.backup import write_backup
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.cli.command import dev_cluster
@@ -36,6 +37,14 @@ def hostile_log() -> Log:
     log.create(SCRIPT)
     log.acl(SCRIPT, f"User:{SCRIPT}")
     log.write(config("", f"quorate.guard.{SCRIPT}", SCRIPT, BROKER))
+    token = {
+        "resource_type": 6,
+        "resource_name": SECRET,
+        "pattern_type": 3,
+        "principal": "User:a",
+        "host": "*",
+    }
+    log.write(AccessControlEntryRecord(id=log.new_id(), operation=8, permission_type=3, **token))
     log.quota(SCRIPT, float("inf"))
     for secret in (SECRET, SECRET + "2"):
         log.user(SCRIPT, secret.encode())
@@ -103,6 +112,7 @@ def test_an_operator_finds_the_change_that_broke_orders(page, stopped):
     cause.get_by_role("link", name="before").click()
     # With a string, the two pills of the previous page would fail the test instead of being waited out.
     expect(page.locator("#facts .pill")).to_have_text(["3 under-replicated"])
+    expect(page.locator("#moment b")).to_contain_text("Just before the change of 2026-03-02 08:47")
     enter(page, "Go to", "2026-03-01 at 9pm")
     expect(page.locator("#facts .pill")).to_have_text(["healthy"])
     enter(page, "Go to", "99,999")
@@ -127,7 +137,8 @@ def test_an_operator_finds_the_change_that_broke_orders(page, stopped):
         ("old-events", "old-events", "topic old-events deleted"),
         ("gone", "gone", "topic gone deleted"),
         ("gon", "History", "topic gone deleted"),
-        ("old-ev", "old-events-v2", "healthy"),
+        ("old-ev", "old-events-v2", "No topic is named “old-ev”, so this page shows old-events-v2"),
+        ("OLD-EVENTS", "old-events", "No topic is named “OLD-EVENTS”"),
     ],
 )
 def test_a_search_finds_a_deleted_topic(page, stopped, typed, title, text):
@@ -160,6 +171,19 @@ def test_the_longest_topic_name_does_not_widen_the_page(page, stopped, view):
         expect(page.locator(part)).to_contain_text(LONGEST_NAME)
 
     assert page.evaluate("document.documentElement.scrollWidth") <= 1280
+
+
+def test_large_text_does_not_push_the_time_over_the_mark(page, stopped):
+    page.goto(stopped.entry_url("view=history"))
+    overlap = """step => {
+        step.querySelector("time").style.fontSize = "24px";
+        const box = (selector) => step.querySelector(selector).getBoundingClientRect();
+        const text = document.createRange();
+        text.selectNodeContents(step.querySelector("time"));
+        return text.getBoundingClientRect().right - box(".mark").left;
+    }"""
+
+    assert page.locator(".step").first.evaluate(overlap) < 0
 
 
 def test_only_a_source_that_may_have_uncommitted_records_says_so(page, tmp_path):
@@ -426,6 +450,25 @@ def test_a_dialog_does_not_act_on_a_topic_that_was_created_again(page, live, act
         confirmation.fill("again")
     apply(page, "deleted and created again")
     change(action="delete", confirmation="again")
+
+
+def test_apply_refuses_a_preview_that_no_longer_holds(page, live):
+    def change(**form):
+        headers, data = {"X-Quorate-Token": live.token}, {"topic": "stale", **form}
+        assert page.request.post(f"{live.url}api/apply", headers=headers, data=data).ok
+
+    change(
+        action="create", configs=[{"key": "retention.ms", "value": "5000000"}], **{"replication-factor": 1}
+    )
+    page.goto(live.entry_url("view=topic&topic=stale"))
+    preview(page, "Edit", Value="6000000")
+    expect(page.get_by_role("button", name="Apply")).to_be_enabled()
+    change(action="config", key="retention.ms", value="-1")
+
+    page.get_by_role("button", name="Apply").click()
+    expect(page.locator("dialog .error")).to_contain_text("has changed since the preview")
+    click_preview(page)
+    expect(page.locator("dialog .warn")).to_contain_text("retention.ms falls from unlimited to 6000000")
 
 
 def test_a_count_that_needs_the_brokers_files_is_shown_as_unknown(page, tmp_path):

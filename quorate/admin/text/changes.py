@@ -30,6 +30,12 @@ def change_text(changed: Changed, *, dry_run: bool = False) -> str:
     return "would change" if dry_run else "changed"
 
 
+def alteration_text(what: str, changed: Changed, *, dry_run: bool) -> str:
+    """Returns the sentence about an accepted write of `what`, such as "the configs of topic orders"."""
+    verb = "Nothing to alter in" if changed is False else "Could alter" if dry_run else "Altered"
+    return f"{verb} {what} ({change_text(changed, dry_run=dry_run)})."
+
+
 def after_write(changed: Changed, code: ErrorCode) -> Changed:
     """Corrects the answer by the item's error code: a rejected write has changed nothing."""
     if code is ErrorCode.none:

@@ -16,7 +16,7 @@ from quorate.admin.client.reader import ClusterReader, read_topic_names
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text import parsing, value_warnings
-from quorate.admin.text.changes import after_write, change_text, configs_change
+from quorate.admin.text.changes import after_write, alteration_text, configs_change
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import without_html
 from quorate.cli.terminal import completion
@@ -374,7 +374,6 @@ async def _alter(
     )
     resources = [(entity.type, entity.name) for entity in entities]
     earlier = await earlier_configs(session, resources, [change.name for change in changes])
-    verb = "Could alter" if validate_only else "Altered"
     documents, lines, errors = [], [], []
     for result in (await write_configs(session, request)).responses:
         entity = _Entity(ResourceType(result.resource_type), result.resource_name)
@@ -390,7 +389,7 @@ async def _alter(
             }
         )
         if error is None:
-            lines.append(f"{verb} the configs of {entity} ({change_text(changed, dry_run=validate_only)}).")
+            lines.append(alteration_text(f"the configs of {entity}", changed, dry_run=validate_only))
         else:
             errors.append(ItemError(item=str(entity), code=result.error_code, message=result.error_message))
     session.printer.show({"resources": documents, "validate_only": validate_only}, *lines)

@@ -16,6 +16,7 @@ from quorate.cli.terminal.output import OutputFormat, Printer, warn
 from quorate.cli.terminal.page_options import NoBrowserOption, PortOption
 from quorate.cli.terminal.show_page import show
 from quorate.console.actions import Actions
+from quorate.console.connection_options import ConnectionOptions
 from quorate.console.site import console_site
 from quorate.console.sources import HistorySource, LiveSource, stored_sources
 from quorate.metadata.command_errors import WrongUsage
@@ -71,9 +72,12 @@ def console(
             "The console cannot change a directory.", remedy="omit --allow-changes, or use --bootstrap"
         )
 
-    async def serve(sources: Sequence[HistorySource], cluster_options: Sequence[str] = ()) -> None:
-        site = console_site(sources, Actions(cluster_options) if allow_changes else None, cluster_options)
+    async def serve(sources: Sequence[HistorySource], connection: ConnectionOptions | None = None) -> None:
+        actions = Actions(connection.refreshed) if connection and allow_changes else None
+        site = console_site(sources, actions, connection)
         async with trio.open_nursery() as nursery:
+            if connection:
+                nursery.start_soon(connection.run)
             for source in sources:
                 nursery.start_soon(source.run)
             await show(site, port=port, browser=not no_browser)
@@ -93,11 +97,9 @@ def console(
             # Changes must go to the cluster on display, even if the profile is edited.
             if common["profile"] is not None:
                 common["bootstrap"] = ",".join(map(str, session.servers))
-            set_options = {name: value for name, value in common.items() if value is not None}
-            cluster_options = [f"--{name.replace('_', '-')}={value}" for name, value in set_options.items()]
             with trio.move_on_after(3):  # the console also starts before its cluster
                 await session.refuse_ensemble()
-            await serve([LiveSource(session, history_mb << 20)], cluster_options)
+            await serve([LiveSource(session, history_mb << 20)], ConnectionOptions(session, common))
 
     if paths:
         trio.run(serve, stored_sources(paths, history_mb << 20, warn))

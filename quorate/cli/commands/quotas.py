@@ -8,7 +8,7 @@ import typer
 from quorate.admin.client.earlier_values import reading_earlier_values
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing, value_warnings
-from quorate.admin.text.changes import after_write, change_text, quotas_change
+from quorate.admin.text.changes import after_write, alteration_text, quotas_change
 from quorate.admin.text.quota_text import entity_document, entity_text, quota_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -135,7 +135,6 @@ async def alter_quotas(
             validate_only=validate_only,
         )
     )
-    verb = "Could alter" if validate_only else "Altered"
     documents, lines, errors = [], [], []
     for result in response.entries:
         parts = _parts(result.entity)
@@ -144,7 +143,7 @@ async def alter_quotas(
         documents.append({"entity": entity_document(parts), "changed": changed, "error": error})
         if result.error_code is ErrorCode.none:
             lines.append(
-                f"{verb} the quotas of {entity_text(parts)} ({change_text(changed, dry_run=validate_only)})."
+                alteration_text(f"the quotas of {entity_text(parts)}", changed, dry_run=validate_only)
             )
         else:
             item = f"the quotas of {entity_text(parts)}"

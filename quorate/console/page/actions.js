@@ -70,8 +70,8 @@ function openDialog({ action, title, fields }, given) {
 
   async function preview(values) {
     const answer = await post("preview", values);
-    const { output, warning, confirmation } = answer;
-    [previewed, command] = [values, answer.command];
+    const { output, warning, confirmation, digest } = answer;
+    [previewed, command] = [{ ...values, digest }, answer.command];
     submit.textContent = "Apply";
     fill(result, el("pre", {}, command), el("b", { class: "lines" }, output),
       warning !== "" && el("div", { class: "card notice warn" }, warning),

@@ -157,10 +157,14 @@ export async function topicView(query, status) {
   const changes = card("Latest changes",
     [link({ view: "compare", topic }, "Compare two moments"), link({ view: "history", topic }, "Whole history")],
     stepList(data.steps, status));
-  if (!data.id) return [el("div", { class: "card notice warn" }, "This topic does not exist at this offset."), changes];
+  const notice = (...children) => el("div", { class: "card notice warn" }, children);
+  const otherName = query.searched && notice(`No topic is named “${query.searched}”, so this page shows ${topic}. `,
+    link({ view: "history", topic: query.searched }, "Search the history"), " for deleted topics.");
+  if (!data.id) return [otherName, notice("This topic does not exist at this offset."), changes];
   const replicas = `${replicaCount(data)} ${data.replicas === 1 ? "replica" : "replicas"}`;
   const facts = [plural(data.partitions, "partition"), replicas, `min ISR ${data.min_isr ?? "unknown"}`];
   return [
+    otherName,
     el("div", { class: "row", id: "facts" }, healthPills(data.health),
       data.protection && link({ view: "guardrails" }, pill("protected", "good")),
       el("span", { class: "hint spread" }, facts.join(" · "), " · id ", code(data.id)),

@@ -73,6 +73,7 @@ function painter(id, draw) {
 const drawContent = painter("content", async (query) => {
   if (status.loading && query.view !== "quorum") return status.error ? null : progressCard();
   if (status.end.offset < 0 && query.view !== "quorum") return empty("No record was read from this log.");
+  byId("content").dataset.clusterOptions = status.cluster_options;
   const probed = query.at ? null : status.probed;
   return currentView().draw(query, { ...status, probed, canChange: status.allow_changes && !query.at });
 });
@@ -85,12 +86,17 @@ const drawTimeline = painter("timeline", async ({ source, at, topic }) => {
   if (at !== route().at) return null;
   const time = at?.startsWith("t") ? Number(at.slice(1)) : data?.time;
   update("moment", at
-    ? [data && el("b", {}, data.offset < 0 ? "Before the first record" : `${dateTime(time)}, offset ${data.offset}`),
+    ? [data && el("b", {}, momentLabel(at, time, data.offset)),
       link({ at: null }, status.live ? "Back to now" : "Back to the end")]
     : [el("b", {}, status.live && !status.error ? "Now" : "End of the log"),
       el("span", { class: "hint" }, `offset ${status.end.offset} · click the timeline to go back`)]);
   return data && timeline(data, at ? time : null);
 });
+
+function momentLabel(moment, time, offset) {
+  if (offset < 0) return "Before the first record";
+  return `${moment.startsWith("b") ? "Just before the change of " : ""}${dateTime(time)}, offset ${offset}`;
+}
 
 /** The partitions of a snapshot are counted after its last byte, and a full bar would look stuck. */
 function progressCard() {
@@ -193,7 +199,7 @@ function onFilter({ target }) {
 }
 
 /**
- * Opens the topic with exactly that name, even a deleted one, or else the only result, or else searches the history.
+ * Opens the topic with that name, even a deleted one, or else the only result, or else searches the history.
  * The page may still show earlier results.
  */
 async function onSearchKey({ key, isComposing }) {
@@ -204,9 +210,9 @@ async function onSearchKey({ key, isComposing }) {
   const isSingle = new Set(links.map((result) => result?.hash)).size === 1 && !results.querySelector(".pager");
   let chosen = (isSingle ? links[0] : links.find((result) => result?.textContent === query.q.trim()))?.hash;
   if (query.view === "topics") {
-    // A timeline names its topic only if the history has a topic with that name.
-    const { topic } = await get("timeline", { source: query.source, topic: query.q }).catch(() => ({}));
-    if (topic) chosen = address({ view: "topic", topic });
+    const { topic } = await get("find", { source: query.source, topic: query.q }).catch(() => ({}));
+    const name = topic ?? (isSingle ? links[0].textContent : null);
+    if (name) chosen = address({ view: "topic", topic: name, searched: name === query.q.trim() ? null : query.q });
     else if (links.length === 0) chosen = address({ view: "history", topic: query.q });
   }
   if (chosen && location.hash === searched) location.hash = chosen;
@@ -240,8 +246,9 @@ async function follow() {
       continue;
     }
     drawStatus();
-    const hasChanged = ["last_change", "probed"].some((key) => JSON.stringify(drawn?.[key]) !== JSON.stringify(status[key]));
-    const hasNews = !route().at && (hasChanged || currentView().showsQuorum);
+    const differs = (...keys) => keys.some((key) => JSON.stringify(drawn?.[key]) !== JSON.stringify(status[key]));
+    const hasNews = differs("cluster_options") ||
+      (!route().at && (differs("last_change", "probed") || currentView().showsQuorum));
     const isCopying = !getSelection().isCollapsed && byId("content").contains(getSelection().anchorNode);
     if (isCopying) update("mode", pill("paused while text is selected", "warn"));
     const hasNewHistory = drawn?.loading_history !== status.loading_history;

@@ -55,7 +55,7 @@ export function stepItem({ first, last, span, time, changes, more }) {
       changeItems(changes, span),
       more > 0 && hint(link({ view: "compare", ...span }, `${plural(more, "more change")} in this batch…`))),
     el("div", { class: "hint" },
-      "State ", link({ ...place, at: span.from }, "before"), " · ", link({ ...place, at: span.at }, "after")));
+      "State ", link({ ...place, at: `b${first}` }, "before"), " · ", link({ ...place, at: span.at }, "after")));
 }
 
 export function stepList(steps, { loading_history }) {

@@ -1,5 +1,5 @@
-// Times in the reader's zone, and moments: an offset ("120"), a step inside a batch ("s120")
-// or a time ("t" and milliseconds).
+// Times in the reader's zone, and moments: an offset ("120"), a step inside a batch ("s120"),
+// the state before the step that begins at an offset ("b120"), or a time ("t" and milliseconds).
 
 export const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
@@ -16,6 +16,7 @@ export function duration(ms) {
 }
 
 export function momentText(moment) {
+  if (moment.startsWith("b")) return String(Math.max(0, moment.slice(1) - 1));
   return moment.startsWith("t") ? dateTime(Number(moment.slice(1))) : moment.replace(/^s/, "");
 }
 

@@ -63,7 +63,7 @@ def test_each_item_has_its_own_answer_in_json_and_text(options):
     assert changes(f"{alter} --topic a,b --dry-run") == [False, True]
     assert text(f"{alter} --topic a,b --dry-run")[1] == "Could alter the configs of topic b (would change)."
     assert text(f"{alter} --topic a,b") == [
-        "Altered the configs of topic a (unchanged).",
+        "Nothing to alter in the configs of topic a (unchanged).",
         "Altered the configs of topic b (changed).",
     ]
     *rows, summary = text(f"{grant} --topic a,b")

@@ -1,0 +1,103 @@
+"""Finds the changes that made a topic unhealthy, for the cards at the top of its page in the web console (pure).
+
+Only what is still wrong counts. A partition that lost replica A, then B, and has A back, is unhealthy because of B.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+import attrs
+
+from quorate.console.history_views import Filter, step_document
+from quorate.console.query import Document, Query
+from quorate.history.replay import Step
+from quorate.history.state import min_isr, partition_health
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.topics import TopicImage
+
+
+class _Fault(NamedTuple):
+    """What a partition has lacked without interruption from some step up to the shown one."""
+
+    replicas: frozenset[int]
+    lacks_leader: bool
+
+    def since(self, earlier: PartitionRegistration) -> _Fault:
+        return _Fault(self.replicas & _out_of_sync(earlier), self.lacks_leader and earlier.leader < 0)
+
+    def tone(self, partition: PartitionRegistration, required: int) -> str:
+        """Returns the tone that the partition would have with only this fault."""
+        isr = tuple(id for id in partition.replicas if id not in self.replicas)
+        only_fault = attrs.evolve(partition, isr=isr, leader=-1 if self.lacks_leader else 0)
+        return partition_health(only_fault, required).tone
+
+
+def onsets(query: Query, topic: TopicImage) -> Iterator[Document]:
+    """Yields the batches since which partitions have been unavailable, and under-replicated if that is longer."""
+    steps, image, shown = query.window.steps, query.state.image, None
+    for tones in (("bad",), ("warn", "bad")):
+        if query.state.health_of(topic.name).tone not in tones:
+            continue
+        index, partitions = _onset(steps, query.index, topic, tones)
+        if index != shown:
+            changes, shown = Filter(topic.name).select(steps[index].changes), index
+            brokers = [change for change in changes if change.kind == "broker"]
+            recovered = [change for change in brokers if image.cluster.is_active(change.key)]
+            if recovered != brokers:
+                changes = [change for change in changes if change not in recovered]
+            step = step_document(query, index, changes, partitions=partitions) if index else None
+            yield {"tone": tones[0], "step": step}
+
+
+def _onset(
+    steps: Sequence[Step], last: int, topic: TopicImage, tones: Collection[str]
+) -> tuple[int, Collection[int]]:
+    """Returns the earliest step since which today's faults have given partitions one of these tones, and those."""
+    required = min_isr(steps[last].state.image, topic.name)
+    faults = dict(_faults(steps[last].state.image, topic, tones))
+    for index in range(last - 1, -1, -1):
+        image = steps[index].state.image
+        earlier = image.topics.by_name(topic.name)
+        if earlier is None or earlier.key != topic.key:
+            return index + 1, faults
+        later_required, required = required, min_isr(image, topic.name)
+        changed = faults.keys() & earlier.differences(topic) if required == later_required else {*faults}
+        for number in changed:
+            partition = earlier.partition(number)
+            if partition and (fault := faults[number].since(partition)).tone(partition, required) in tones:
+                faults[number] = fault
+            else:
+                del faults[number]
+        if not faults:
+            return index + 1, changed
+        topic = earlier
+    return 0, faults
+
+
+def _faults(image: MetadataImage, topic: TopicImage, tones: Collection[str]) -> Iterator[tuple[int, _Fault]]:
+    """Yields the fault of each partition with one of these tones.
+
+    Brokers that are back, but not yet in sync, count only if those that are down explain no partition.
+    """
+    required = min_isr(image, topic.name)
+    unhealthy = {
+        number: partition
+        for number, partition in topic.partitions()
+        if partition_health(partition, required).tone in tones
+    }
+    whole = {number: _Fault(_out_of_sync(each), each.leader < 0) for number, each in unhealthy.items()}
+    down = {
+        number: fault._replace(
+            replicas=frozenset(id for id in fault.replicas if not image.cluster.is_active(id))
+        )
+        for number, fault in whole.items()
+    }
+    explained = {
+        number: fault for number, fault in down.items() if fault.tone(unhealthy[number], required) in tones
+    }
+    yield from (explained or whole).items()
+
+
+def _out_of_sync(partition: PartitionRegistration) -> frozenset[int]:
+    return frozenset(partition.replicas).difference(partition.isr)
