@@ -16,6 +16,7 @@ from quorate.history.entries import Entry
 from quorate.history.reader import LoadedState
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.path_checks import exists, is_file
 from quorate.procedures.replicas.checks import grouped_reasons
 from quorate.procedures.undo.assignments import (
     SUGGESTED_THROTTLE,
@@ -156,7 +157,7 @@ class ReplicaReport:
 def _unused(path: pathlib.Path) -> pathlib.Path:
     """Returns the path, or one with a number if it exists."""
     numbered = (path.parent / f"{path.stem}-{number}{path.suffix}" for number in itertools.count(2))
-    return next(name for name in itertools.chain([path], numbered) if not name.exists(follow_symlinks=False))
+    return next(name for name in itertools.chain([path], numbered) if not exists(name))
 
 
 def _write_new(path: pathlib.Path, assignments: Assignments) -> None:
@@ -168,7 +169,7 @@ def _write_new(path: pathlib.Path, assignments: Assignments) -> None:
             remedy="name fewer topics with --replicas-of",
         )
     try:
-        if path.is_file() and path.stat().st_size == len(content) and path.read_bytes() == content:
+        if is_file(path) and path.stat().st_size == len(content) and path.read_bytes() == content:
             return
         with path.open("xb") as file:
             file.write(content)
