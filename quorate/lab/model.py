@@ -32,6 +32,8 @@ class Action:
     takes_text: bool = False
     choices: tuple[str, ...] = ()
     """The values of a setting. The first is in force at the start."""
+    fact: str = ""
+    """For a switch, the label of the node's fact that says what is in force. The button shows its value."""
 
 
 CRASH: Final = Action("crash", "Crash", when=("up", "paused"))

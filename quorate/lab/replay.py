@@ -89,9 +89,10 @@ def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:
     """Runs the state and returns its frames, messages and captions as a JSON document."""
     step = find_step(lessons, state)
     seed, options = step.seed if state.seed is None else state.seed, step.defaults | state.options
-    state = attrs.evolve(state, seed=seed, options=options)
     scripted = Run(step.model(seed, options))
     notices = [version_notice(state), _record_script(step, scripted)]
+    # From here on the run is this release's, also for those with whom the reader shares it.
+    state = attrs.evolve(state, seed=seed, options=options, version=VERSION)
     takeover_ms = state.clicks[0].at_ms if state.clicks else MAX_RUN_MS
     clicks = [*(click for click in scripted.clicks if click.at_ms <= takeover_ms), *state.clicks]
     is_scripted = not state.clicks and state.at_ms <= scripted.now_ms

@@ -1,5 +1,6 @@
 """The lab's page in Chromium, served by the real command."""
 
+import contextlib
 import shlex
 
 import pytest
@@ -40,6 +41,14 @@ IS_SEEN = """(element) => {
   const { x, y, width, height } = element.getBoundingClientRect();
   return element.contains(document.elementFromPoint(x + width / 2, y + height / 2));
 }"""
+
+# For each caption: by how many pixels the logs and the tables are higher than their room.
+MEASURE_HIDDEN_ROWS = """(times) => times.map((time) => {
+  const slider = document.getElementById("time");
+  slider.value = time;
+  slider.dispatchEvent(new Event("input"));
+  return [...document.querySelectorAll("#logs, #tables")].map((one) => one.scrollHeight - one.clientHeight);
+})"""
 
 # At the highest speed, frames follow each other without a pause, and each counts as 100 ms.
 FAST_FRAMES = """
@@ -245,6 +254,109 @@ def test_space_plays_and_pauses_after_a_click_with_the_mouse(cluster, action):
         cluster.keyboard.press("Space")
         assert cluster.text_content("#play") == label
     assert clicks(cluster) == ([(action, "n1")] if action else [])
+
+
+@contextlib.contextmanager
+def while_loading(page, start):
+    """Calls `start`, and holds its request for a run back until the end of the block."""
+    page.evaluate("""() => {
+      const real = fetch, held = new Promise((resolve) => { window.release = resolve; });
+      window.fetch = (...args) => { window.fetch = real; return held.then(() => real(...args)); };
+    }""")
+    start()
+    page.wait_for_selector("body[aria-busy=true]")
+    yield
+    page.evaluate("release()")
+    ready(page)
+
+
+def test_a_pause_and_a_rewind_count_while_a_run_loads(cluster):
+    cluster.evaluate("() => { window.requestAnimationFrame = () => 0; }")
+    node(cluster, "n1").click()
+    cluster.click("#play")
+    with while_loading(cluster, cluster.locator("#action-crash").click):
+        cluster.keyboard.press("Space")
+    assert (cluster.text_content("#player-state"), clicks(cluster)) == ("Paused", [("crash", "n1")])
+
+    with while_loading(cluster, cluster.locator("#action-restart").click):
+        cluster.keyboard.press("Space")
+    assert cluster.text_content("#player-state") == "Playing"
+
+    with while_loading(cluster, cluster.locator("#action-pause").click):
+        cluster.fill("#time", "1000")
+    assert cluster.locator("#player-state, #clock").all_text_contents() == ["Paused", "1.000 s"]
+
+
+def test_the_keys_go_to_the_player_after_the_mouse_and_to_a_control_after_tab(cluster):
+    def keys_reach_the_player():
+        before = cluster.text_content("#clock")
+        cluster.keyboard.press("ArrowRight")
+        assert cluster.text_content("#clock") != before
+        for label in ("Pause", "Play"):
+            cluster.keyboard.press("Space")
+            assert cluster.text_content("#play") == label
+
+    cluster.get_by_text("Lost messages").click(position={"x": 5, "y": 8})
+    cluster.select_option("#action-loss", "10")
+    expect(cluster.locator("#caption")).to_contain_text("loses 10%")
+    keys_reach_the_player()
+    assert cluster.input_value("#action-loss") == "10"
+
+    for close in (cluster.locator("#close").click, lambda: cluster.keyboard.press("Escape")):
+        cluster.click("#share")
+        expect(cluster.locator("#share-text")).to_be_visible()
+        close()
+        keys_reach_the_player()
+
+    cluster.press("#action-loss", "Tab")
+    cluster.keyboard.press("ArrowRight")
+    expect(cluster.locator("#marks .click")).to_have_count(2)
+    assert clicks(cluster) == [("loss",), ("delay",)]
+
+
+def test_the_notice_about_another_release_appears_once_and_covers_no_button(lab, page):
+    page.set_viewport_size({"width": 1280, "height": 800})
+    shared = State("cluster", clicks=(Click(3000, "cut", ("n1", "n2")),), at_ms=4000, version="0.0.1")
+    open_paused(page, lab.entry_url(shared.text()))
+    expect(page.get_by_role("alert")).to_contain_text("0.0.1")
+    notice, player = (page.locator(part).bounding_box() for part in ("#problem", "#player"))
+    assert notice["x"] + notice["width"] <= player["x"]
+
+    page.click("#action-heal")
+    expect(page.locator("#marks .click")).to_have_count(2)
+    assert page.text_content("#problem") == ""
+    page.click("#again")
+    expect(page.locator("#marks .click")).to_have_count(0)
+    assert page.text_content("#problem") == ""
+
+
+def test_a_low_window_shows_all_rows_at_each_caption(lab, page):
+    page.set_viewport_size({"width": 1366, "height": 640})
+    for address in ("split-brain/2", "paxos/2", "kraft-way/2"):
+        page.goto("about:blank")
+        with page.expect_response("**/api/run") as response:
+            open_paused(page, lab.entry_url(address))
+        times = [caption["at_ms"] for caption in response.value.json()["captions"]]
+        assert page.evaluate(MEASURE_HIDDEN_ROWS, times) == [[0, 0]] * len(times), address
+        assert page.locator("#actions button").last.evaluate(IS_SEEN)
+
+
+def test_a_rejected_write_keeps_its_value_and_the_disk_button_says_what_is_in_force(cluster):
+    cluster.locator(".node:not(.leader)").first.click()
+    cluster.fill("#value", "mine")
+    cluster.keyboard.press("Enter")
+    expect(cluster.locator("#caption")).to_contain_text("not the leader")
+    assert cluster.input_value("#value") == "mine"
+
+    cluster.click(".node.leader")
+    cluster.click("#action-write")
+    expect(cluster.locator("#caption")).to_contain_text("waiting")
+    assert cluster.input_value("#value") == ""
+
+    for label in ("Disk: fast", "Disk: slow"):
+        expect(cluster.locator("#action-disk")).to_have_text(label)
+        cluster.click("#action-disk")
+    expect(cluster.locator("#action-disk")).to_have_text("Disk: fast")
 
 
 @pytest.mark.parametrize("action", ["crash", "write"])

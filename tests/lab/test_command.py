@@ -29,6 +29,12 @@ def test_the_manual_lists_every_lesson():
     assert [lesson.name for lesson in lessons() if f"| `{lesson.name}` |" not in MANUAL] == []
 
 
+def test_the_last_caption_of_the_manuals_scenario_names_the_leader_in_the_picture(scenario):
+    run = load_scenario(scenario).steps[0].play()
+
+    assert run.captions[-1][1].startswith(f"{run.model.leader()} is the new leader")
+
+
 @pytest.mark.slow
 def test_the_menu_loads_without_importing_the_controller():
     program = "import sys, quorate.lab.lessons.menu as menu; menu.lessons(); print(*sys.modules)"

@@ -10,7 +10,7 @@ import attrs
 
 from quorate.lab.model import FAULTS, WRITE, Action, Click, LabError, Model, Options
 from quorate.lab.models.raft_trace import RaftTrace, value_of
-from quorate.lab.models.raft_views import RaftViews
+from quorate.lab.models.raft_views import SLOW_FLUSH_MS, RaftViews
 from quorate.lab.scene import Outcome, Scene, Table, Tone
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.records import ConfigRecord
@@ -24,7 +24,6 @@ _DELAY_MS: Final = (30, 45)
 _ELECTION_JITTER_MS: Final = (50, 600)
 """The jitter with `calm_elections`. It exceeds a controller's default, so fewer nodes are candidates at once."""
 _FLUSH_MS: Final = (15, 25)
-_SLOW_FLUSH_MS: Final = (900, 1100)
 _LIMITS: Final = {
     "voters": range(1, 8),
     "observers": range(3),
@@ -78,7 +77,7 @@ class Raft(Model):
         Action("read", "Local read", when=("up",)),
         Action("confirmed-read", "Confirmed read", when=("up",)),
         *FAULTS,
-        Action("disk", "Slow or fast disk", when=("up",)),
+        Action("disk", "Disk", when=("up",), fact="disk"),
     )
 
     def __init__(self, seed: int, options: Options) -> None:
@@ -178,7 +177,7 @@ class Raft(Model):
                 self._read(self.nodes[click.node], confirmed=click.action != "read")
             case "disk":
                 node = self.nodes[click.node]
-                node.flush_ms = _SLOW_FLUSH_MS if node.flush_ms == _FLUSH_MS else _FLUSH_MS
+                node.flush_ms = SLOW_FLUSH_MS if node.flush_ms == _FLUSH_MS else _FLUSH_MS
                 self.say(node.name, f"now needs about {sum(node.flush_ms) // 2} ms to flush its disk")
             case action:
                 node = self.nodes[click.node]

@@ -12,6 +12,7 @@ from quorate.lab.scene import Durability, Entry, Look, NodeView, Tone
 from quorate.raft.core.roles import Candidate, Follower, Leader, Prospective, Unattached
 from quorate.sim.node import SimNode
 
+SLOW_FLUSH_MS: Final = (900, 1100)
 _LOOKS: Final[dict[str, Look]] = {
     "leader": "leader",
     "candidate": "candidate",
@@ -55,6 +56,7 @@ class RaftViews:
                 ("epoch on disk", str(election.epoch)),
                 ("vote on disk", "none" if election.voted is None else f"n{election.voted.id}"),
                 ("leader on disk", "none" if election.leader_id is None else f"n{election.leader_id}"),
+                ("disk", "slow" if node.flush_ms == SLOW_FLUSH_MS else "fast"),
             ),
             log=self.log(node),
             timer=self._timer(node),

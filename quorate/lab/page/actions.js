@@ -29,10 +29,12 @@ function control(action, nodes, act, clicks) {
         action.choices.map((choice) => el("option", { selected: choice === last?.value }, choice))));
   }
   if (!action.takes_text) return button(id, action.label, () => act(action.name, nodes));
-  const onsubmit = (event) => {
+  const onsubmit = async (event) => {
     event.preventDefault();
-    act(action.name, nodes, valueInput.value.trim() || valueInput.placeholder);
+    const typed = valueInput.value;
     valueInput.value = "";
+    const isAccepted = await act(action.name, nodes, typed.trim() || valueInput.placeholder);
+    if (!isAccepted) valueInput.value ||= typed;
   };
   return el("form", { onsubmit }, valueInput, button(id, action.label));
 }
@@ -41,13 +43,19 @@ export function canCut(actions) {
   return actions.some((action) => action.name === "cut");
 }
 
+/** The text of a node's button. A switch also says what is in force. */
+export function labelOf({ label, fact }, node) {
+  const value = node?.facts.find(([name]) => name === fact)?.[1];
+  return value ? `${label}: ${value}` : label;
+}
+
 export function nodeActions(actions, node, frame, clicks, act) {
   const offered = actions.filter(({ when, only }) =>
     when.includes(node.status) && (only.length === 0 || only.includes(node.name)));
   const side = frame.cut.includes(node.name) ? frame.cut.filter((name) => name !== node.name) : [...frame.cut, node.name];
   const onclick = () => side.length % frame.nodes.length === 0 ? act("heal") : act("cut", side);
   return [
-    offered.map((action) => control(action, [node.name], act, clicks)),
+    offered.map((action) => control({ ...action, label: labelOf(action, node) }, [node.name], act, clicks)),
     canCut(actions) && frame.nodes.length > 1
       && button("action-cut", frame.cut.length > 0 ? "Change sides" : "Cut off", onclick),
   ];

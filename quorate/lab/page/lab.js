@@ -19,7 +19,9 @@ const runView = new RunView({
 let lessons = [];
 let lesson = null;
 let run = null;
-let latestRequest = null;
+/** The request that is on its way, and what the reader has chosen meanwhile: whether to play, and which moment. */
+let loading = null;
+let usesPointer = false;
 let clicksDone = Promise.resolve();
 
 function addressOf({ name }) {
@@ -33,29 +35,35 @@ async function fetchRun(request) {
   return exported.runs[step - 1];
 }
 
-/** Shows the run of a state. If there is none, the page keeps the run that it has, and says why. */
-async function load(request, shouldPlay) {
-  latestRequest = request;
+/** Shows the run of a state. If there is none, the page keeps the run that it has, says why, and returns false. */
+async function load(request, shouldPlay, time = null) {
+  const own = loading = { request, shouldPlay, time };
   player.setPlaying(false);
   document.body.setAttribute("aria-busy", "true");
   const answer = await fetchRun(request).catch((error) => error);
-  if (request !== latestRequest) return;
+  if (own !== loading) return false;
+  loading = null;
   if (answer instanceof Error) {
     report(answer);
+    player.setPlaying(false);
   } else {
+    const before = run?.state;
     run = new Recording(answer);
     lesson = lessons.find((one) => one.name === run.state.lesson);
     if (!exported) history.replaceState(null, "", `#${run.text}`);
-    report(run.notice && new Error(run.notice));
+    const continues = request.at_ms > 0 || request.clicks?.length > 0;
+    report(!continues && run.notice && new Error(run.notice));
     document.querySelector("main").hidden = false;
     runView.load(run, lesson);
-    player.load(run, run.state.at_ms, lesson.steps[run.state.step - 1].speed);
+    const isSameStep = before?.lesson === run.state.lesson && before.step === run.state.step;
+    player.load(run, (isSameStep ? own.time : null) ?? run.state.at_ms, lesson.steps[run.state.step - 1].speed);
     if (!run.scripted) player.release();
-    player.setPlaying(shouldPlay(run.state));
+    player.setPlaying(own.shouldPlay(run.state));
   }
   showMenu(lessons, lesson, addressOf);
   if (run) showLesson(lesson, run.state, exported ? null : setOption);
   document.body.setAttribute("aria-busy", "false");
+  return !(answer instanceof Error);
 }
 
 function report(error) {
@@ -65,7 +73,7 @@ function report(error) {
 
 function openAddress() {
   scrollTo(0, 0);
-  return load({ text: location.hash.slice(1) || lessons[0].name }, (state) => autoplay && state.at_ms === 0);
+  return load({ text: location.hash.slice(1) || lessons[0].name }, (state) => autoplay && !state.at_ms);
 }
 
 /** Afterwards the reader sees what has changed: the run, or else only the measurements. */
@@ -80,13 +88,19 @@ function setOption(name, value) {
   restart({ options: { ...run.state.options, [name]: value } });
 }
 
-/** Puts a click into the run and drops those after it. Quick clicks wait for each other. */
+/**
+ * Puts a click into the run and drops those after it. Quick clicks wait for each other.
+ * Tells whether the click was accepted, by the lab and by the node.
+ */
 function act(action, nodes = [], value = "") {
-  clicksDone = clicksDone.then(() => {
-    const at_ms = Math.floor(player.time);
+  const at_ms = Math.floor(player.time);
+  const goesOn = autoplay && player.atEnd && !loading;
+  clicksDone = clicksDone.then(async () => {
     const clicks = [...run.state.clicks.filter(([time]) => time <= at_ms), [at_ms, action, nodes, value]];
-    const goOn = player.playing || (autoplay && player.atEnd);
-    return load({ ...run.state, clicks, at_ms }, () => goOn).then(() => reveal("player"));
+    const playing = isPlaying() || goesOn;
+    const isLoaded = await load({ ...run.state, clicks, at_ms }, () => playing, Math.floor(player.time));
+    reveal("player");
+    return isLoaded && run.frameAt(at_ms).outcome.tone !== "bad";
   });
   return clicksDone;
 }
@@ -103,26 +117,43 @@ function extend() {
   load({ ...run.state, at_ms: run.end_ms + 1 }, () => true);
 }
 
-function seek(time) {
-  player.setPlaying(false);
+/** The picture stands still while a run loads, so this tells what it will do afterwards. */
+function isPlaying() {
+  return loading ? loading.shouldPlay(loading.request) : player.playing;
+}
+
+function setPlaying(playing) {
+  if (loading) loading.shouldPlay = () => playing;
+  player.setPlaying(playing && !loading);
+}
+
+function moveTo(time) {
+  if (loading) loading.time = time;
   player.seek(time);
 }
 
+function seek(time) {
+  setPlaying(false);
+  moveTo(time);
+}
+
 function togglePlay() {
-  if (player.atEnd && canExtend()) return extend();
-  if (player.atEnd) player.seek(0);
+  if (player.atEnd && !loading) {
+    if (canExtend()) return extend();
+    player.seek(0);
+  }
   player.release();
-  player.setPlaying(!player.playing);
+  setPlaying(!isPlaying());
 }
 
 /** The label and the effect of the button beside the caption. It says "Continue" only if the lesson waits for it. */
 function nextMove() {
   if (run.scripted && !player.atEnd && run.captions.length > 0) {
-    if (player.playing && player.holding) return ["Skip", () => player.release()];
-    if (!player.playing && autoplay) return ["Continue", togglePlay];
-    return [player.playing ? "Skip" : "Continue", () => player.seek(player.nextCaption?.at_ms ?? run.end_ms)];
+    if (isPlaying() && player.holding) return ["Skip", () => player.release()];
+    if (!isPlaying() && autoplay) return ["Continue", togglePlay];
+    return [isPlaying() ? "Skip" : "Continue", () => moveTo(player.nextCaption?.at_ms ?? run.end_ms)];
   }
-  if (run.state.clicks.length > 0 && !player.playing && !player.atEnd) return ["Continue", togglePlay];
+  if (run.state.clicks.length > 0 && !isPlaying() && !player.atEnd) return ["Continue", togglePlay];
   if (run.state.step < lesson.steps.length) {
     return ["Next step", () => location.assign(`#${lesson.name}/${run.state.step + 1}`)];
   }
@@ -131,22 +162,22 @@ function nextMove() {
 }
 
 function playerState() {
-  if (player.playing) return player.holding ? `Goes on in ${player.holdSeconds} s` : "Playing";
+  if (isPlaying()) return player.holding ? `Goes on in ${player.holdSeconds} s` : "Playing";
   return player.atEnd ? "Finished" : "Paused";
 }
 
 function show() {
   runView.show(player.time);
   byId("hold").style.scale = `${player.holdLeft} 1`;
-  setText("play", player.playing ? "Pause" : "Play");
+  setText("play", isPlaying() ? "Pause" : "Play");
   setText("next", nextMove()[0]);
   setText("player-state", playerState());
-  byId("next").classList.toggle("main", !player.playing);
+  byId("next").classList.toggle("main", !isPlaying());
 }
 
 async function share() {
   if (!run) return;
-  player.setPlaying(false);
+  setPlaying(false);
   const text = await post("text", { ...run.state, at_ms: Math.floor(player.time) });
   byId("share-text").value = `${lesson.command} --open ${text}`;
   setText("copy", "Copy");
@@ -154,18 +185,21 @@ async function share() {
   byId("share-text").select();
 }
 
-function onKey(event) {
-  const id = { " ": "play", ArrowLeft: "back", ArrowRight: "forth" }[event.key];
-  const ownKeys = event.key === " " ? "button, summary, [role=button], input:not([type=range])" : "input:not(#time)";
-  if (!id || !run || event.altKey || event.ctrlKey || event.metaKey) return;
-  if (event.target.closest(`${ownKeys}, select, dialog`)) return;
-  event.preventDefault();
-  byId(id).click();
+/** A control keeps its keys only for a reader who came to it with the keyboard, or who is editing a text. */
+function ownsKey({ target, key }) {
+  if (target.closest("dialog[open]") || (target.id === "value" && target.value)) return true;
+  const controls = key === " " ? "button, summary, [role=button], input:not([type=range])" : "input:not(#time)";
+  return !usesPointer && target.closest(`${controls}, select`) !== null;
 }
 
-/** A button that was clicked with the mouse gives up the focus, so that Space pauses instead of pressing it. */
-function dropFocus({ detail, target }) {
-  if (detail > 0 && target.closest("main :is(button, summary, [role=button])")) document.activeElement.blur();
+function onKey(event) {
+  if (event.key === "Tab" && !event.target.closest("dialog")) usesPointer = false;
+  const id = { " ": "play", ArrowLeft: "back", ArrowRight: "forth" }[event.key];
+  if (!id || !run || event.altKey || event.ctrlKey || event.metaKey || ownsKey(event)) return;
+  event.preventDefault();
+  event.stopPropagation();
+  if (usesPointer) event.target.blur();
+  byId(id).click();
 }
 
 async function start() {
@@ -184,8 +218,8 @@ async function start() {
   for (const [id, onclick] of Object.entries(buttons)) byId(id).addEventListener("click", onclick);
   byId("time").addEventListener("input", (event) => seek(Number(event.target.value)));
   byId("speed").addEventListener("change", (event) => { player.speed = Number(event.target.value); });
-  addEventListener("keydown", onKey);
-  addEventListener("click", dropFocus, { capture: true });
+  addEventListener("keydown", onKey, { capture: true });
+  addEventListener("pointerdown", () => { usesPointer = true; }, { capture: true });
   lessons = exported?.lessons ?? await get("lessons");
   addEventListener("hashchange", openAddress);
   await openAddress();

@@ -1,6 +1,6 @@
 // Shows one moment of a run: the picture, the logs, the captions and the buttons.
 
-import { canCut, nodeActions, suggestValue, systemActions } from "./actions.js";
+import { canCut, labelOf, nodeActions, suggestValue, systemActions } from "./actions.js";
 import { el, fill } from "./base.js";
 import { command } from "./lesson.js";
 import { legend, line, logRow, showLog, table } from "./panels.js";
@@ -96,7 +96,8 @@ export class RunView {
     const settings = clicks.filter((click) => actions.find((one) => one.name === click.action).choices.length > 0);
     const inputs = [this.step, state.seed, frame.nodes.length, frame.cut.join(), settings.length];
     update(this.#facts, [node], () => node?.facts.map(([label, value]) => `${label}: ${value}`).join(" · "));
-    update(byId("node-actions"), [...inputs, node?.name, node?.status], () => node
+    const labels = actions.map((action) => labelOf(action, node));
+    update(byId("node-actions"), [...inputs, ...labels, node?.name, node?.status], () => node
       ? [el("b", {}, node.name), this.live && nodeActions(actions, node, frame, clicks, this.act), this.#facts]
       : this.live && el("span", {}, el("b", {}, "Break it. "), "Click a node to see what you can do to it.",
         canCut(actions) && " Drag a line through the picture to cut the network."));
