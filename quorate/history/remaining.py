@@ -5,14 +5,15 @@ No command deletes a topic or a user, downgrades a feature, or accepts a risk.
 
 import contextlib
 import enum
-from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
 
 import attrs
 
 from quorate.admin.client.min_isr import MIN_ISR
 from quorate.admin.text import parsing
 from quorate.history.entries import Entry, Value, differences
+from quorate.metadata.acls.permissions import Acl, Pattern, Resource
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import GUARDRAIL_PREFIX
@@ -98,12 +99,12 @@ class Remaining:
                 yield from self._configs(entry)
             case "topic":
                 yield from self._topic(entry)
-            case "acl" if entry.verb == "added":
-                yield Difference(entry, self._restore("--all", "--only", "acls", "--remove-added-acls"))
             case "acl":
-                yield Difference(entry, self._restore("--all", "--only", "acls"))
-            case "quota" if entry.values:
-                yield Difference(entry, self._restore("--all", "--only", "quotas"))
+                yield Difference(entry, self._acl(entry.key, is_added=entry.verb == "added"))
+            case "quota":
+                repair = self._restore("--all", "--only", "quotas")
+                groups = _grouped(entry, lambda value: self._changed_again(entry.key, value[0]) or repair)
+                yield from (Difference(part, repair) for repair, part in groups)
             case "feature":
                 yield Difference(entry, self._feature(entry.key))
             case "user" if entry.verb == "added":
@@ -113,6 +114,28 @@ class Remaining:
                 yield Difference(entry, Repair(text))
             case _:
                 pass
+
+    def _changed_again(self, owner: Any, key: str | None) -> Repair | None:
+        if self.change is None or (owner, key) not in self.change.changed_again:
+            return None
+        return Repair("It has changed again since. To undo that too, choose an earlier state with --at.")
+
+    def _another_topic(self, name: str) -> Repair | None:
+        then, now = (image.topics.key_of(name) for image in (self.earlier, self.current))
+        if None in (then, now) or then == now:
+            return None
+        options = "--at and --topic" if self.change else "--topic"
+        return Repair(
+            f"It is another topic. If it serves the same purpose, restore it by name, with {options}."
+        )
+
+    def _acl(self, acl: Acl, *, is_added: bool) -> Repair:
+        is_of_topic = (acl.resource_type, acl.pattern_type) == (Resource.TOPIC, Pattern.LITERAL)
+        return (
+            (self._another_topic(acl.resource_name) if is_of_topic else None)
+            or self._changed_again(acl, None)
+            or self._restore("--all", "--only", "acls", *["--remove-added-acls"] * is_added)
+        )
 
     def _feature(self, name: str) -> Repair:
         level = self.earlier.features.level(name)
@@ -160,21 +183,16 @@ class Remaining:
         then, now = (image.topics.key_of(name) for image in (self.earlier, self.current))
         if kind == TOPIC and None in (then, now):
             return
-        groups: dict[Repair | None, list[Value]] = {}
-        for value in entry.values:
-            repair = self._config_repair(kind, name, value)
-            if kind == TOPIC and then != now:
-                repair = Repair(
-                    "It is another topic. If it serves the same purpose, restore it by name, with --topic."
-                )
-            groups.setdefault(repair, []).append(value)
-        for repair, values in groups.items():
-            danger = min(_danger(kind, value) for value in values)
-            yield Difference(attrs.evolve(entry, values=values), repair or _alter(kind, name, values), danger)
+        for repair, part in _grouped(entry, lambda value: self._config_repair(kind, name, value)):
+            danger = min(_danger(kind, value) for value in part.values)
+            yield Difference(part, repair or _alter(kind, name, part.values), danger)
 
     def _config_repair(self, kind: int, name: str, value: Value) -> Repair | None:
         """Returns the repair of one key, or None if it is `configs alter`."""
         key, then, _ = value
+        another = self._another_topic(name) if kind == TOPIC else None
+        if reason := another or self._changed_again((kind, name), key):
+            return reason
         if key in (*THROTTLES, *RATES):
             return Repair("It belongs to a move of replicas, whose command removes it at the end.")
         if kind == TOPIC:
@@ -197,6 +215,14 @@ class Remaining:
                 "Its earlier value cannot be printed. Set it yourself, with `quorate configs alter`."
             )
         return None if kind in _CONFIG_OPTIONS else Repair("No command changes this kind of config.")
+
+
+def _grouped[Key](entry: Entry, key_of: Callable[[Value], Key]) -> list[tuple[Key, Entry]]:
+    """Splits an entry into one for the values of each key."""
+    groups: dict[Key, list[Value]] = {}
+    for value in entry.values:
+        groups.setdefault(key_of(value), []).append(value)
+    return [(key, attrs.evolve(entry, values=values)) for key, values in groups.items()]
 
 
 def _danger(kind: int, value: Value) -> Danger:

@@ -3,11 +3,13 @@
 import pytest
 
 from quorate.history.remaining import Danger, Remaining
+from quorate.history.single_change import ChangeSearch
 from quorate.metadata import records as r
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records.features import ELR_VERSION
 from tests.history.logs import MIN_ISR, Log, config
+from tests.procedures.undo.stepped_cluster import SteppedCluster, acl
 
 RESTORE = "history restore --at 7"
 
@@ -122,3 +124,30 @@ def test_changes_that_can_discard_messages_come_first_and_defaults_before_topics
     ]
     longer = remaining(lambda log: [shared("log.retention.ms", "9")], shared("log.retention.ms", "5"))
     assert [part.danger for part in longer] == [Danger.NONE]
+
+
+def test_no_command_is_proposed_for_what_has_changed_again_since_a_single_change():
+    log = Log()
+    log.create("orders")
+    log.write(config("orders", "flush.ms", "1"))
+    entity = (r.QuotaEntity(entity_type="user", entity_name="app"),)
+    quota = r.ClientQuotaRecord(entity=entity, key="producer_byte_rate", value=1.0, remove=False)
+    offset = log.write(config("orders", "flush.ms", "2"), shared("num.io.threads", "2"), quota)
+    log.write(config("orders", "flush.ms", "3"), shared("num.io.threads", "3"))
+    log.quota("app", 2.0)
+    search = ChangeSearch(offset)
+    assert all(map(search.take, log.batches))
+    parts = Remaining(search.earlier, search.current, ("--change", "7"), search.change).differences()
+    assert [(part.repair.command, "changed again" in part.repair.text) for part in parts] == [((), True)] * 3
+
+
+def test_an_acl_of_a_topic_with_another_id_gets_no_command_that_leaves_it_out():
+    cluster, read = SteppedCluster("orders"), acl("ALLOW app READ orders")
+    cluster.toggle(read)
+    earlier = cluster.image
+    cluster.toggle(read)
+    cluster.delete("orders")
+    cluster.create("orders")
+    parts = Remaining(earlier, cluster.image, ("--at", "7")).differences()
+    (repair,) = (part.repair for part in parts if part.entry.kind == "acl")
+    assert (repair.command, "by name, with --topic" in repair.text) == ((), True)

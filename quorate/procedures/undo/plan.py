@@ -1,5 +1,6 @@
 """Plans a restore from two metadata images and a selection: its steps in order, and what it leaves out (pure)."""
 
+import functools
 import uuid
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -214,12 +215,20 @@ class _Planner:
     def _defaults_first(self, changes: Changes) -> str:
         """Returns advice if a topic would inherit a default that has changed too."""
         removed = {key for key, (_, then) in changes.items() if then is None}
-        for name in () if self.change else ("", *map(str, self.current.cluster.brokers)):
-            now, then = (image.configs.of(BROKER, name) for image in (self.current, self.earlier))
-            if removed & changed_defaults(self._changes((BROKER, name), now, then)):
+        for name, keys in self._changed_defaults.items():
+            if removed & keys:
                 option = f"--broker {name}" if name else "--broker-defaults"
                 return f"The default that it would inherit has changed too, so restore that first, with {option}. "
         return ""
+
+    @functools.cached_property
+    def _changed_defaults(self) -> Mapping[str, set[str]]:
+        """The topic configs with a risk whose defaults have changed, by broker."""
+        changed = {}
+        for name in () if self.change else ("", *map(str, self.current.cluster.brokers)):
+            now, then = (image.configs.of(BROKER, name) for image in (self.current, self.earlier))
+            changed[name] = changed_defaults(self._changes((BROKER, name), now, then))
+        return changed
 
     def plan_topics(self) -> None:
         selection, plan = self.selection, self.plan

@@ -197,7 +197,8 @@ async def restore(
         printer.warn([f"the restore was interrupted; to finish it, {report.repetition}"])
         raise
     remaining = report.remaining(results)
-    printer.show(report.document(results, remaining), *report.summary(results, remaining))
+    document = {} if printer.is_text else report.document(results, remaining)
+    printer.show(document, *report.summary(results, remaining))
     errors = [
         ItemError(item=printable(step_title(step)), code=item.error_code, message=item.error_message)
         for step, item in zip(plan.steps, results, strict=False)

@@ -3,7 +3,7 @@
 import functools
 import textwrap
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import zip_longest
 from typing import Any, Final
 
@@ -31,6 +31,8 @@ from quorate.procedures.undo.selection import Selection, SingleChange
 _MAX_UNSELECTED: Final = 10
 _MAX_REMAINING: Final = 10
 """The most differences that the text lists for each kind and danger."""
+_KIND_OPTIONS: Final = ("--all", "--broker", "--broker-defaults", "--remove-added-acls")
+"""Repairs that differ in these options count as different kinds, so that many of one hide no other."""
 
 
 @attrs.frozen
@@ -98,7 +100,7 @@ class Report:
             lines += [*_step_lines(step), *_wrapped(f"Reason: {why}.", 4)]
         for name in plan.deleted_topics:
             text = f"topic {name} was deleted, and its messages are gone. To create it again, empty:"
-            lines += [*_wrapped(text, 2), f"    {self._creation(name)}"]
+            lines += [*_wrapped(text, 2), f"    {related(*creation_command(self._before, name))}"]
         if plan.kept_acls:
             lines += [
                 "",
@@ -115,8 +117,10 @@ class Report:
 
     def summary(self, results: Sequence[Any], remaining: Sequence[Difference] | None) -> list[str]:
         lines = [self._outcome(results, has_remaining=bool(remaining))]
-        if self.dry_run and self.plan.steps and self._has_time:
+        if self._has_time and self.dry_run and self.plan.steps:
             lines.append(f"To get this plan again, give {' '.join(self._source)} instead of the time.")
+        elif self._has_time and (self.plan.left_out or self.plan.kept_acls or self.unselected):
+            lines.append(f"To restore more of this state, give {' '.join(self._source)} instead of the time.")
         if remaining:
             lines += [
                 "",
@@ -144,7 +148,7 @@ class Report:
         return f"Made {f'{done:,} of ' if done < len(plan.steps) else ''}{plural(len(plan.steps), 'change')}."
 
     def document(self, results: Sequence[Any], remaining: Sequence[Difference] | None) -> dict[str, Any]:
-        plan = self.plan
+        plan, line_of = self.plan, functools.cache(related)
         return {
             "dry_run": self.dry_run,
             "change": self.change and self.change.offset,
@@ -159,24 +163,24 @@ class Report:
             ],
             "left_out": [_step_document(step) | {"why": why} for step, why in plan.left_out],
             "deleted_topics": [
-                {"name": name, "command": self._creation(name)} for name in plan.deleted_topics
+                {"name": name, "command": line_of(*creation_command(self._before, name))}
+                for name in plan.deleted_topics
             ],
             "kept_acls": [acl_document(acl) for acl in plan.kept_acls],
             "warnings": plan.warnings,
-            "remaining": remaining and [*map(_remaining_document, remaining)],
+            "remaining": remaining and [_remaining_document(part, line_of) for part in remaining],
         }
-
-    def _creation(self, name: str) -> str:
-        return related(*creation_command(self._before, name))
 
 
 def _remaining_lines(remaining: Sequence[Difference]) -> Iterator[str]:
     """Lists the first differences of each kind. Those with the same repair share its lines."""
     groups: dict[tuple[Danger, Repair], list[Entry]] = {}
-    counts = Counter[tuple[Danger, str, str]]()
+    counts = Counter[object]()
     for entry, repair, danger in remaining:
-        counts[danger, entry.kind, repair.text] += 1
-        if counts[danger, entry.kind, repair.text] <= _MAX_REMAINING:
+        options = tuple(word for word in repair.command if word in _KIND_OPTIONS)
+        kind = danger, entry.kind, repair.text, options
+        counts[kind] += 1
+        if counts[kind] <= _MAX_REMAINING:
             groups.setdefault((danger, repair), []).append(entry)
     for (danger, repair), entries in groups.items():
         yield from (f"  {line}" for entry in entries for line in entry.lines())
@@ -189,11 +193,11 @@ def _remaining_lines(remaining: Sequence[Difference]) -> Iterator[str]:
         yield f"There are {omitted:,} more of these kinds, which --json lists with their commands."
 
 
-def _remaining_document(difference: Difference) -> dict[str, Any]:
+def _remaining_document(difference: Difference, line_of: Callable[..., str]) -> dict[str, Any]:
     entry, repair, danger = difference
     return entry.document() | {
         "can_discard_messages": danger is Danger.DISCARDS_MESSAGES,
-        "command": related(*repair.command) if repair.command else None,
+        "command": line_of(*repair.command) if repair.command else None,
         "why": None if repair.command else repair.text,
     }
 
