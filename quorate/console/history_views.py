@@ -10,7 +10,7 @@ import attrs
 
 from quorate.admin.text.wording import plural
 from quorate.console.query import Document, Query
-from quorate.console.restore_command import restore_command
+from quorate.console.restore_command import RestoreCommands
 from quorate.history.changes import Change, changes_between, describe
 from quorate.history.replay import Step, moment_of_step
 from quorate.history.selection import Selection
@@ -72,14 +72,14 @@ def find(query: Query) -> Document:
 
 
 def step_document(
-    query: Query,
+    commands: RestoreCommands,
+    steps: Sequence[Step],
     index: int,
     changes: Sequence[Change],
     count: int = 1,
     partitions: Container[int] | None = None,
 ) -> Document:
     """Describes the changes of the `count` steps that end at `index`. `partitions` is as for `describe`."""
-    steps = query.window.steps
     step, before = steps[index], steps[index - count].state
     first, shown = steps[index - count + 1].first, changes[:_CHANGES_PER_STEP]
     return {
@@ -89,7 +89,7 @@ def step_document(
         "time": step.time_ms,
         "changes": [
             describe(change, before, step.state, 6 // len(shown), partitions)
-            | {"restore": restore_command(change, first - 1, before, step.state)}
+            | commands.document(change, index - count, index)
             for change in shown
         ],
         "more": len(changes) - len(shown),
@@ -97,14 +97,14 @@ def step_document(
 
 
 def newest_steps(query: Query, last: int, change_filter: Filter) -> Iterator[Document]:
-    steps, index = query.window.steps, last
+    steps, index, commands = query.window.steps, last, RestoreCommands(query)
     while index > 0:
         changes, count = steps[index].changes, 1
         if _continues_user_change(steps, index):
             users = [(change.kind, change.key) for change in changes]
             changes, count = changes_between(steps[index - 2].state, steps[index].state, users), 2
         if selected := change_filter.select(changes):
-            yield step_document(query, index, selected, count)
+            yield step_document(commands, steps, index, selected, count)
         index -= count
 
 
@@ -154,12 +154,12 @@ def compare(query: Query) -> Document:
     }
     selected = change_filter.select(changes_between(before.state, after.state, subjects))
     shown, page = query.page(selected)
+    commands = RestoreCommands(query)
     limit = 1_000 if change_filter.topic and change_filter.exact else 6
     return {
         "moments": [{"offset": step.last, "time": step.time_ms} for step in (before, after)],
         "changes": [
-            describe(change, before.state, after.state, limit)
-            | {"restore": restore_command(change, before.batch_last, before.state, after.state)}
+            describe(change, before.state, after.state, limit) | commands.document(change, first, last)
             for change in shown
         ],
         "page": page,

@@ -10,6 +10,7 @@ import attrs
 
 from quorate.console.history_views import Filter, step_document
 from quorate.console.query import Document, Query
+from quorate.console.restore_command import RestoreCommands
 from quorate.history.replay import Step
 from quorate.history.state import min_isr, partition_health
 from quorate.metadata.image.image import MetadataImage
@@ -36,6 +37,7 @@ class _Fault(NamedTuple):
 def onsets(query: Query, topic: TopicImage) -> Iterator[Document]:
     """Yields the batches since which partitions have been unavailable, and under-replicated if that is longer."""
     steps, image, shown = query.window.steps, query.state.image, None
+    commands = RestoreCommands(query)
     for tones in (("bad",), ("warn", "bad")):
         if query.state.health_of(topic.name).tone not in tones:
             continue
@@ -46,7 +48,7 @@ def onsets(query: Query, topic: TopicImage) -> Iterator[Document]:
             recovered = [change for change in brokers if image.cluster.is_active(change.key)]
             if recovered != brokers:
                 changes = [change for change in changes if change not in recovered]
-            step = step_document(query, index, changes, partitions=partitions) if index else None
+            step = step_document(commands, steps, index, changes, partitions=partitions) if index else None
             yield {"tone": tones[0], "step": step}
 
 

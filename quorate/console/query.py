@@ -12,6 +12,7 @@ import attrs
 from quorate.history.replay import Window
 from quorate.history.state import State
 from quorate.metadata.command_errors import WrongUsage
+from quorate.procedures.undo.plan import NodeSettings
 
 Document = dict[str, Any]
 
@@ -27,6 +28,8 @@ class Query:
 
     window: Window
     parameters: Mapping[str, str]
+    settings: NodeSettings | None = None
+    """What the nodes of a running cluster have told of their own configuration."""
 
     def text(self, name: str) -> str:
         return self.parameters.get(name, "").strip()

@@ -55,9 +55,12 @@ def console_site(
 
     def in_thread(view: Callable[[Query], Document]) -> Handler:
         async def handler(parameters: dict[str, Any]) -> Document:
-            history = source_of(parameters).history
+            source = source_of(parameters)
+            history, settings = source.history, source.settings
             return await trio.to_thread.run_sync(
-                lambda: view(Query(history.window(), parameters)), limiter=limiter, abandon_on_cancel=True
+                lambda: view(Query(history.window(), parameters, settings)),
+                limiter=limiter,
+                abandon_on_cancel=True,
             )
 
         return handler

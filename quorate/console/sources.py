@@ -35,11 +35,13 @@ from quorate.cluster.log_leader import find_leader
 from quorate.console.query import Document
 from quorate.disks.metadata_logs.offline_log import names_of, node_directories
 from quorate.history.replay import History, explaining_errors
+from quorate.history.state import State
 from quorate.history.stored_log import StoredLog
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import LOG_START
+from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.reporting import Warn, ignore
@@ -47,6 +49,8 @@ from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import FailureKind
 from quorate.procedures.replicas.wait_reading import read_waits
+from quorate.procedures.undo.plan import NodeSettings
+from quorate.procedures.undo.run import read_settings
 
 _FETCH_INTERVAL_S: Final = 0.1
 _RETRY_INTERVAL_S: Final = 1.0
@@ -75,6 +79,8 @@ class HistorySource(abc.ABC):
         """Whether `history` has yet to reach the end of the log."""
         self.version = 0
         self.samples: deque[Document] = deque(maxlen=_MAX_SAMPLES)
+        self.settings: NodeSettings | None = None
+        """What a restore would learn from the nodes, if they have been asked."""
         self._changed = trio.Event()
         self._error: ExplainedError | None = None
         self._history_error: Document | None = None
@@ -275,11 +281,13 @@ class LiveSource(HistorySource):
         self._registrations: dict[int, Registration] = {}
         self._reached: dict[int, Address] = {}
         self._fetchers: set[int] = set()
+        self._settings_version = 0
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._sample_quorum)
             nursery.start_soon(self._sample_brokers)
+            nursery.start_soon(self._sample_settings)
             await super().run()
 
     async def current_image(self) -> MetadataImage:
@@ -302,6 +310,7 @@ class LiveSource(HistorySource):
             "progress": (self._whole.end_offset - start) / max(1, end - start) if end else 0,
             "quorum": self._quorum or None,
             "probed": self._probed,
+            "settings_version": self._settings_version,
         }
 
     async def _read_partial(self, show: Callable[[], None]) -> None:
@@ -386,6 +395,25 @@ class LiveSource(HistorySource):
             except ExplainedError:  # the page then shows only what the log tells
                 self._probed = {}
 
+    async def _sample_settings(self) -> None:
+        """Asks the nodes for their settings only when those may have changed, because a node logs each rejection.
+
+        It asks twice, since a broker may apply a change later than the console.
+        """
+        session = attrs.evolve(self._session, timeout_ms=min(self._session.timeout_ms, _SAMPLE_TIMEOUT_MS))
+        read = deque[object](maxlen=2)
+        while True:
+            state = self.history.ends().steps[-1].state
+            if not self.loading and not self._error and read.count(basis := _basis_of_settings(state)) < 2:
+                read.append(basis)
+                try:
+                    settings = await read_settings(session, state.image)
+                except ExplainedError:
+                    settings = None
+                self._settings_version += settings != self.settings
+                self.settings = settings
+            await trio.sleep(_SAMPLE_INTERVAL_S)
+
     def _is_rejected(self, id: int, probe: BrokerProbe) -> bool:
         if probe.failure is None or probe.cannot_connect:
             return False
@@ -429,6 +457,14 @@ class LiveSource(HistorySource):
             },
             "waits": {f"{topic}-{index}": attrs.asdict(wait) for (topic, index), wait in waits.items()},
         }
+
+
+def _basis_of_settings(state: State) -> object:
+    """Returns a value that changes with the nodes' processes, the brokers' configs and the number of ACLs."""
+    image = state.image
+    brokers = {id: (broker.epoch, broker.fenced) for id, broker in image.cluster.brokers.items()}
+    configs = [image.configs.of(BROKER, name) for name in ("", *map(str, sorted(brokers)))]
+    return state.quorum, brokers, configs, len(image.acls.ids)
 
 
 async def _fetch_into(pieces: list[LoadedSnapshot | RecordBatch], log: LiveLog) -> bool:

@@ -204,7 +204,7 @@ def describe(
     health = after.health_of(topic) if topic and shows_health else None
     return {
         "kind": kind,
-        "name": _shortened(name_of(kind, key)),
+        "name": shortened(name_of(kind, key)),
         "topic": topic,
         "verb": change.verb,
         "tone": change.tone,
@@ -215,11 +215,11 @@ def describe(
 
 
 def _displayed_fields(differences: list[tuple[str, str, str]], limit: int) -> dict[str, Any]:
-    fields = [tuple(map(_shortened, difference)) for difference in differences[: max(limit, _MAX_FIELDS)]]
+    fields = [tuple(map(shortened, difference)) for difference in differences[: max(limit, _MAX_FIELDS)]]
     return {"fields": fields, "more_fields": len(differences) - len(fields)}
 
 
-def _shortened(text: str) -> str:
+def shortened(text: str) -> str:
     return text if len(text) <= _MAX_CHARACTERS else f"{text[:_MAX_CHARACTERS]}… ({len(text):,} characters)"
 
 

@@ -393,6 +393,11 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     expect(page.locator(".restore").first).to_contain_text(
         re.compile(r"--topic=orders --only=configs --bootstrap=\S+:\d")
     )
+    preview(page, "Set config", Key="retention.ms", Value="7200000")
+    apply(page, "orders")
+    expect(page.locator(".restore-note").first).to_contain_text(
+        "needs --accept-risks: retention.ms falls from 7200000 to 3600000"
+    )
     preview(page, "Elect leader")
     apply(page, "1 needed no election")
     preview(page, "Reassign", Brokers="102, 101")

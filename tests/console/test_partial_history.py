@@ -196,7 +196,7 @@ class Cluster:
         leader = SimpleNamespace(fetch=AsyncMock(return_value=response))
         monkeypatch.setattr(sources, "find_leader", AsyncMock(return_value=leader))
         monkeypatch.setattr(sources, "LiveLog", self._reader)
-        for name in ("_sample_quorum", "_sample_brokers"):
+        for name in ("_sample_quorum", "_sample_brokers", "_sample_settings"):
             monkeypatch.setattr(sources.LiveSource, name, AsyncMock())
         self.source = sources.LiveSource(MagicMock(), BUDGET)
 

@@ -247,7 +247,7 @@ async function follow() {
     }
     drawStatus();
     const differs = (...keys) => keys.some((key) => JSON.stringify(drawn?.[key]) !== JSON.stringify(status[key]));
-    const hasNews = differs("cluster_options") ||
+    const hasNews = differs("cluster_options", "settings_version") ||
       (!route().at && (differs("last_change", "probed") || currentView().showsQuorum));
     const isCopying = !getSelection().isCollapsed && byId("content").contains(getSelection().anchorNode);
     if (isCopying) update("mode", pill("paused while text is selected", "warn"));

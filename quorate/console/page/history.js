@@ -19,11 +19,13 @@ function field([name, before, after]) {
 
 /** `span` is the pair of moments between which the changes lie. Neighbours with the same command share it. */
 function changeItems(changes, span) {
-  return changes.map((change, index) =>
-    changeItem({ ...change, restore: change.restore !== changes[index + 1]?.restore && change.restore }, span));
+  return changes.map((change, index) => {
+    const isShared = change.restore && change.restore === changes[index + 1]?.restore;
+    return changeItem(isShared ? { ...change, restore: null, restore_notes: [] } : change, span);
+  });
 }
 
-function changeItem({ kind, name, topic, verb, tone, health, lines, more, restore }, span) {
+function changeItem({ kind, name, topic, verb, tone, health, lines, more, restore, restore_notes }, span) {
   const { clusterOptions } = document.getElementById("content").dataset;
   const showsAll = route().view === "compare" && route().topic === topic;
   const subject = topic ? topicLink(topic, name) : kind === "broker" ? brokerLink(name) : name;
@@ -37,6 +39,7 @@ function changeItem({ kind, name, topic, verb, tone, health, lines, more, restor
         el("div", { class: "fields mono" }, label && el("span", {}, label, " "), fields.map(field),
           more_fields > 0 && el("i", {}, `and ${plural(more_fields, "more value")}`))),
       restore ? el("div", { class: "hint restore" }, "To undo: ", code(`${restore} ${clusterOptions}`)) : null,
+      restore_notes.map((note) => el("div", { class: `hint restore-note ${restore ? "warn" : ""}` }, note)),
       more > 0 && hint(showsAll
         ? "More partitions changed. The topic's page lists them all."
         : link({ view: "compare", topic, ...span }, `${plural(more, "more partition")}…`))));
