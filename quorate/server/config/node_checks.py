@@ -291,11 +291,8 @@ def _warn_of_unused_security_keys(reader: Reader, in_use: Collection[SecurityPro
     """Warns of TLS and SASL keys that no listener or connection uses: they suggest a protection that is missing."""
     for key in sorted(SECURITY_KEYS):
         if reader.given(key) and not any(uses(protocol, key) for protocol in in_use):
-            reader.warn_unused(
-                key,
-                "it has no effect: no listener of this node uses "
-                + ("TLS" if key.startswith("ssl.") else "SASL"),
-            )
+            why = f"no listener of this node uses {'TLS' if key.startswith('ssl.') else 'SASL'}"
+            reader.warn_unused(key, f"it has no effect: {why}", f"ignored, because {why}")
 
 
 def _check_advertised(

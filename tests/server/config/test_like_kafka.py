@@ -154,3 +154,9 @@ def test_keys_that_a_kafka_controller_ignores_too_share_one_warning():
     assert [warning.key for warning in warnings] == ["2 keys", "5 keys", *applied_by_kafka]
     assert warnings[0].why.endswith("threads and buffers: num.io.threads, socket.send.buffer.bytes")
     assert warnings[1].why == f"ignored, as on a Kafka controller: {', '.join(harmless)}"
+
+
+def test_tls_keys_without_a_tls_listener_share_a_warning_that_says_so():
+    _, (warning,) = load(f"{CONTROLLER} ssl.client.auth=required ssl.keystore.location=/a")
+
+    assert warning.why.endswith("no listener of this node uses TLS: ssl.client.auth, ssl.keystore.location")
