@@ -59,7 +59,7 @@ class Survey:
     old_brokers: set[int] = attrs.Factory(set)
     """The brokers that the active controller has recently rejected as too old."""
     metadata_version: int | None = None
-    """It is read only if there are such brokers, or none at all."""
+    """It is read only if it may explain a missing broker."""
     is_from_log: bool = False
     has_topic_apis: bool = True
     """Whether `quorate topics` works with the same addresses."""

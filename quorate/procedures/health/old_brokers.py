@@ -1,15 +1,18 @@
 """Finds out whether the cluster's metadata.version keeps older brokers from joining.
 
-Such a broker exits at its first fetch or registration, with an error that does not name the cause. The active
-controller remembers a rejected registration only for a short time, so the report on a cluster without brokers always
-names the release that they need.
+Such a broker fails with an error that does not name the cause. The active controller remembers a rejected registration
+only for a short time, so the report on a cluster without brokers always names the release that they need. Once a newer
+broker has registered, an older one cannot read that record, and exits before it registers. Its only trace is then an
+observer that has stopped fetching.
 """
 
 from collections.abc import Iterator
 from typing import Final
 
-from quorate.admin.client.quorum_health import Implementation
+from quorate.admin.client.cluster_values import Fact
+from quorate.admin.client.quorum_health import Implementation, ReplicaState
 from quorate.admin.client.replication import read_observations
+from quorate.admin.client.running_brokers import observer_ids
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import node_names
 from quorate.cluster.node_client import API_VERSIONS
@@ -29,12 +32,13 @@ _PAGE: Final = "docs/troubleshooting.md#an-older-broker-cannot-join"
 
 
 async def add_old_brokers(session: Session, survey: Survey) -> None:
-    """Adds the brokers that were rejected as too old. It reads the level if there are such brokers, or none at all."""
+    """Adds the brokers that were rejected as too old. It reads the level only if that may explain something."""
     if survey.quorum is None or survey.diagnosis is None:
         return
     refused = await read_observations(session, survey.quorum, REFUSED_BROKERS)
     survey.old_brokers = {id for id, why in refused.items() if TOO_OLD in why}
-    if survey.diagnosis.probes and not survey.old_brokers:
+    stopped = _stopped_before_registering(survey) - survey.old_brokers
+    if survey.diagnosis.probes and not survey.old_brokers and not stopped:
         return
     responses = await session.call_each(
         voter_addresses(survey.quorum, *Implementation), lambda _: API_VERSIONS
@@ -47,16 +51,39 @@ async def add_old_brokers(session: Session, survey: Survey) -> None:
         if feature.name == METADATA_VERSION and feature.max_version_level in METADATA_VERSIONS
     ]
     survey.metadata_version = max(levels, default=None)
-    if survey.diagnosis.probes:
+    if survey.diagnosis.probes and survey.old_brokers:
         survey.warnings.append(" ".join([*causes(survey), f"Upgrade Kafka there ({_PAGE})."]))
+    if survey.diagnosis.probes and stopped and (needed := _needed_release(survey)):
+        survey.warnings.append(
+            f"No broker is registered as {node_names('node', stopped)}, which has stopped fetching the metadata. "
+            f"{needed} If an older broker has that id, upgrade it ({_PAGE})."
+        )
+
+
+def _stopped_before_registering(survey: Survey) -> set[int]:
+    """Returns the observers that have stopped fetching, and are not registered. The leader lists them for minutes."""
+    if survey.quorum is None or survey.diagnosis is None or Fact.BROKERS in survey.unchecked:
+        return set()
+    running = {
+        replica.id for replica in survey.quorum.replicas if replica.state is not ReplicaState.NOT_FETCHING
+    }
+    return {
+        id for id in observer_ids(survey.quorum) if id not in running and id not in survey.diagnosis.probes
+    }
+
+
+def _needed_release(survey: Survey) -> str | None:
+    if (level := survey.metadata_version) is None or level <= DEFAULT_METADATA_VERSION:
+        return None
+    return f"At metadata.version {describe_level(level)}, brokers need Kafka {release_name(level)} or newer."
 
 
 def causes(survey: Survey) -> Iterator[str]:
     """Yields the sentences that say which brokers are too old. It yields none if every supported release can join."""
     if survey.old_brokers:
         yield f"The controller has rejected {node_names('broker', survey.old_brokers)} as too old."
-    if (level := survey.metadata_version) is not None and level > DEFAULT_METADATA_VERSION:
-        yield f"At metadata.version {describe_level(level)}, brokers need Kafka {release_name(level)} or newer."
+    if needed := _needed_release(survey):
+        yield needed
 
 
 def remedy_without_brokers(survey: Survey) -> str:

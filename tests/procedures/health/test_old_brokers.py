@@ -4,10 +4,13 @@ import uuid
 
 import pytest
 
+from quorate.admin.client import quorum_health
 from quorate.controller.config import RELEASE_KEY
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol import raft
 from quorate.metadata.protocol.brokers import BrokerRegistrationRequest, Feature, Listener
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.controller.bootstrap.controllers import TIMEOUT_MS, controllers
 from tests.procedures.mixed_quorum.described_kafka import run_beside
 from tests.rigs.ports import free_port
@@ -35,6 +38,25 @@ async def register(cluster, broker_id, *, newest):
         return (await client.call_controller(request, TIMEOUT_MS)).error_code
 
 
+async def fetch(cluster, node_id):
+    epoch = (await cluster.call(1, DESCRIBE_QUORUM)).topics[0].partitions[0].leader_epoch
+    partition = raft.FetchPartition(
+        partition=0,
+        current_leader_epoch=epoch,
+        fetch_offset=1,
+        last_fetched_epoch=epoch,
+        partition_max_bytes=0,
+    )
+    request = raft.FetchRequest(
+        cluster_id=cluster.meta(1).cluster_id,
+        replica_state=raft.FetchReplicaState(replica_id=node_id),
+        max_wait_ms=0,
+        min_bytes=0,
+        topics=(raft.FetchTopic(topic_id=uuid.UUID(int=1), partitions=(partition,)),),
+    )
+    await cluster.call(1, request)
+
+
 async def health(run, cluster):
     ran = await run_beside(run, "cluster", "health", "--bootstrap", cluster.addresses[1])
     return " ".join(ran.out.split())
@@ -59,6 +81,25 @@ async def test_health_names_the_release_that_brokers_need_and_the_rejected_ones(
         report = await health(run, cluster)
         assert f"Warning: {REJECTED} {NEEDED}" in report
         assert RELEASE_KEY not in report
+
+
+async def test_health_names_the_release_if_a_node_stops_fetching_before_it_registers(
+    tmp_path, run, monkeypatch
+):
+    async with controllers(tmp_path, voters=(1,)) as cluster:
+        cluster.start(1)
+        await cluster.until_listening(1)
+        await cluster.voters()
+        await register(cluster, 8, newest=33)
+        for node_id in (7, 8):
+            await fetch(cluster, node_id)
+        monkeypatch.setattr(quorum_health, "LAGGING_MS", 3_600_000)
+        assert NEEDED not in await health(run, cluster)
+
+        monkeypatch.setattr(quorum_health, "LAGGING_MS", -1)
+        report = await health(run, cluster)
+
+        assert f"registered as node 7, which has stopped fetching the metadata. {NEEDED}" in report
 
 
 async def test_health_blames_no_release_if_all_supported_ones_can_join(tmp_path, run):
