@@ -1,6 +1,6 @@
-"""Reads PKCS12 stores as Java does, and finds out why OpenSSL rejects a keystore (pure).
+"""Reads PKCS12 stores and older PEM keys as Java does, and finds out why OpenSSL rejects a keystore (pure).
 
-Importing its libraries takes time, so a process with working PEM stores does without this module.
+Importing its libraries takes time, so a process with usual PEM stores does without this module.
 """
 
 import contextlib
@@ -77,6 +77,19 @@ def _decrypted_key(encrypted: bytes, source: StoreSource) -> Block:
         f"{tried} is not the password of the key in this PKCS12 store",
         f"set {source.keys.key_password} to the key's password",
     )
+
+
+def with_decrypted_keys(blocks: Sequence[Block], source: StoreSource) -> Iterator[Block]:
+    """Decrypts the older keys of a PEM store, because OpenSSL 3 lacks RC2, RC4 and DES, which Java reads.
+
+    A key that does not open stays as it is, for OpenSSL to load or reject.
+    """
+    for block in blocks:
+        plain = None
+        if block.has_older_encryption and source.key_password is not None:
+            with contextlib.suppress(UnusableStore), _reading_entries():
+                plain = Block("PRIVATE KEY", decrypted_key(block.data, source.key_password))
+        yield plain or block
 
 
 def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:

@@ -18,6 +18,8 @@ from quorate.metadata.explained import ErrorKind, ExplainedError
 _SEQUENCE: Final = rb"\x30(?:[\x00-\x80]|\x81.|\x82..|\x83...|\x84....)"
 _PKCS12: Final = re.compile(_SEQUENCE + rb"\x02\x01\x03\x30", re.DOTALL)
 """A sequence that begins with the version 3 (RFC 7292, section 4)."""
+_PBES2: Final = re.compile(2 * _SEQUENCE + rb"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d", re.DOTALL)
+"""An encrypted key that begins with the identifier of this scheme (RFC 8018, appendix A.4)."""
 _DER: Final = re.compile(rb"\x30[\x81-\x83]")
 _COMMENT: Final = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 _MARKER: Final = re.compile(r"-(BEGIN|END)\s{1,80}([A-Z0-9][A-Z0-9\s]{0,200}+)-")
@@ -64,6 +66,11 @@ class Block:
     @property
     def is_encrypted(self) -> bool:
         return self.cipher is not None or self.label.startswith("ENCRYPTED")
+
+    @property
+    def has_older_encryption(self) -> bool:
+        """Whether it is a key that `openssl pkcs8 -v1` has encrypted."""
+        return self.label == "ENCRYPTED PRIVATE KEY" and _PBES2.match(self.data) is None
 
     @property
     def pem(self) -> bytes:

@@ -89,7 +89,12 @@ class Store:
     def blocks(self) -> list[Block]:
         """Returns the blocks of a store. Raises UnusableStore."""
         content = self.pem if is_jks(self.content) or is_pkcs12(self.content) else self.content
-        return read_pem(content, str(self.source.path or "FILE"), with_key=isinstance(self, Keystore))
+        blocks = read_pem(content, str(self.source.path or "FILE"), with_key=isinstance(self, Keystore))
+        if not any(block.has_older_encryption for block in blocks):
+            return blocks
+        from quorate.network.security.store_decoding import with_decrypted_keys
+
+        return list(with_decrypted_keys(blocks, self.source))
 
     def error(self, fault: UnusableStore) -> TlsConfigError:
         kind = "keystore" if isinstance(self, Keystore) else "truststore"

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization.pkcs12 import load_pkcs12
 
 from quorate.network.security.certificates import FaultKind, parse_certificates
 from quorate.network.security.settings import StoreSource, TlsSettings, TlsUse
-from quorate.network.security.tls import Keystore, TlsConfigError, Truststore
+from quorate.network.security.tls import Keystore, TlsConfigError, Truststore, make_context, read_stores
 from quorate.network.security.tls_contexts import TlsContexts
 from quorate.network.security.tls_stream import client_name
 from quorate.procedures.mixed_quorum.stores import settings_with_stores
@@ -239,3 +239,23 @@ def test_pkcs12_stores_of_openssl_load(tmp_path, options, password):
     content = subprocess.run([*command, *options.split()], capture_output=True, check=True).stdout
 
     assert Keystore(StoreSource(store_password=password), content).pem.decode() == NODE.keystore(ROOT)
+
+
+@pytest.mark.parametrize("cipher", ["PBE-SHA1-RC4-128", "PBE-SHA1-RC2-40", "PBE-MD5-DES", "PBE-SHA1-3DES"])
+def test_pem_key_with_an_older_cipher_loads_only_with_its_password(cipher):
+    needs("openssl")
+    command = f"openssl pkcs8 -topk8 -v1 {cipher} -passout pass:{PASSWORD} -provider legacy -provider default"
+    key = subprocess.run(command.split(), input=NODE.keystore(), capture_output=True, text=True, check=True)
+
+    def server(password):
+        tls = TlsSettings(identity=StoreSource(text=NODE.pem + key.stdout, key_password=password))
+        return make_context(tls, read_stores(tls), serves=True)
+
+    client = ssl.create_default_context(cadata=ROOT.pem)
+    client.check_hostname, client.verify_flags = False, ssl.VERIFY_DEFAULT
+    presented = handshake(client, server(PASSWORD))[0].getpeercert(binary_form=True)
+    assert presented == ssl.PEM_cert_to_DER_cert(NODE.pem)
+    with pytest.raises(TlsConfigError, match="is not the password of its key"):
+        server("other")
+    with pytest.raises(TlsConfigError, match="there is no password for it"):
+        server(None)
