@@ -275,8 +275,8 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     tokens: list[Token] = []
     for token in tokenize(args, {**takes_value, **aliases}):
         reject_option_as_value(token, (*takes_value, *aliases, *_GENERAL_OPTIONS))
-        if takes_value.get(token.name) and token.value == ("",):  # the parser would read `-t=` as "="
-            tokens.append(Token(token.name, (token.name, "")))
+        if takes_value.get(token.name):
+            tokens.append(_without_equals_sign(token))
         elif token.argv == (_CLUSTER_NAME,) and tokens and tokens[-1].name == "--cluster":
             continue
         elif token.name in takes_value or token.name in ("", "--"):
@@ -316,6 +316,15 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     if are_all_known and not _arguments(command):
         tokens = _with_subject(ctx, command, tokens)
     return [arg for token in tokens for arg in token.argv]
+
+
+def _without_equals_sign(token: Token) -> Token:
+    """Rewrites `-t=ID`, which Kafka's tools accept. The parser would read the value as `=ID`."""
+    if token.value == ("",):
+        return Token(token.name, (token.name, ""))
+    if not token.name.startswith("--") and token.argv[0].startswith(f"{token.name}="):
+        return Token(token.name, ("".join((token.name, *token.value)),))
+    return token
 
 
 def _reject_options_of_program(

@@ -166,3 +166,10 @@ async def test_a_replacement_restarts_before_it_has_fetched_the_voters(tmp_path)
 
         await cluster.until_listening(2)
         assert not cluster.meta(2).may_create_quorum
+
+
+@pytest.mark.parametrize("level", ["-r=3.9", "-f=metadata.version=21"])
+def test_every_short_option_of_the_format_may_have_an_equals_sign(tmp_path, level):
+    output = format_with(tmp_path, {}, level, "-S=SCRAM-SHA-256=[name=a,password=b]").checked()
+
+    assert "metadata.version 21 " in output.out

@@ -125,7 +125,6 @@ def format_storage(
     vote without its old votes and log: committed records could be lost. Format it with --no-initial-controllers: it
     then starts as an observer. Then use `quorate quorum replace-controller`.
     """
-    cluster_id = cluster_id.removeprefix("=")  # kafka-storage accepts -t=ID
     check_cluster_id(cluster_id, printer.warn)
     if kafka_broker:
         _reject_quorum_options(
