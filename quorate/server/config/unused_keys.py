@@ -67,8 +67,9 @@ _KAFKA_IGNORES_TOO: Final = "ignored, as on a Kafka controller"
 _JAVA_TUNING: Final = "ignored, because they size Kafka's threads and buffers"
 _TUNING_KEY: Final = re.compile(r"num\.(io|network)\.threads|socket\.(send|receive)\.buffer\.bytes")
 _KAFKA_CONTROLLER_KEY: Final = re.compile(
-    r"(client\.quota|connections?|controller|delegation|early|internal\.metadata|kafka\.metrics|max\.connections?|metadata"
-    r"|metrics?|principal|queued|quota|request|sasl|security|server|socket|ssl|unstable)(\..*)?"
+    r"(allow|authori[sz]\w+|client\.quota|connections?|controller|delegation|early|internal\.metadata|kafka\.metrics"
+    r"|max\.connections?|metadata|metrics?|principal|queued|quota|request|sasl|security|server|socket|ssl|super|unstable)"
+    r"(\..*)?"
 )
 """Matches the keys that a Kafka controller may apply. Those that Quorate ignores keep a warning of their own."""
 
@@ -193,7 +194,7 @@ def check_unknown(
         reader.warn_unused(
             key,
             f"this key has a prefix that Kafka does not use; it has no effect on this {role}",
-            _KAFKA_IGNORES_TOO,
+            _group_of(key),
         )
     elif suggestion is None or reader.given(suggestion):
         reader.warn_unused(key, f"a {role} has no such key, so it is ignored, as in Kafka", _group_of(key))

@@ -145,6 +145,8 @@ def test_keys_that_a_kafka_controller_ignores_too_share_one_warning():
         "listener.name.c.ssl.client.auth",
         "listener.name.c.ssl.client.auht",
         "listener.name.typo.ssl.client.auth",
+        "authorizer.class",
+        "allow.everyone",
     ]
     keys = [*harmless, *applied_by_kafka, "num.io.threads", "socket.send.buffer.bytes"]
     lines = " ".join(f"{key}=none" for key in keys)
