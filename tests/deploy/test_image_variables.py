@@ -643,3 +643,19 @@ def test_only_kafkas_way_of_configuring_a_container_has_a_default_cluster_id(con
     container.mount(CONTROLLER_FILE, "\n".join(lines))
 
     assert container.load(KAFKA).default_cluster_id is None
+
+
+@pytest.mark.parametrize(
+    ("location", "password", "warnings"), [("/etc/kafka/secrets/a", "hunter2", 0), ("/b", "hunter3", 2)]
+)
+def test_a_file_name_that_replaces_another_value_gets_a_warning(
+    container, capsys, location, password, warnings
+) -> None:
+    container.mount("etc/kafka/secrets/a", "hunter2\n")
+    values = {"FILENAME": "a", "CREDENTIALS": "a", "LOCATION": location, "PASSWORD": password}
+
+    container.load(KAFKA | {f"KAFKA_SSL_TRUSTSTORE_{name}": value for name, value in values.items()})
+
+    output = " ".join(capsys.readouterr().err.split())
+    assert output.count("which a Kafka controller uses") == warnings
+    assert "hunter" not in output

@@ -104,7 +104,7 @@ def controller_settings(
     Raises:
         InvalidSettings: a variable cannot be honored, and ignoring it would be unsafe.
     """
-    texts, superseded = _with_variables(mounted, environment, read_secret, has_file)
+    texts, superseded, warnings = _with_variables(mounted, environment, read_secret, has_file)
     texts = dict(overlay(RawSettings(file=ENVIRONMENT, texts=texts), environment, _INPUTS).texts)
     if problems := list(_unsupported(environment, texts, superseded)):
         raise InvalidSettings(problems)
@@ -128,7 +128,7 @@ def controller_settings(
         voters = voters if voters is not None and voters.value else format_args.voters
     if voters is not None and voters.value:
         texts = _quorum_defaults(voters, texts, is_successor=directory is not None) | texts
-    warnings = _set_cluster_id(environment, texts)
+    warnings += _set_cluster_id(environment, texts)
     if superseded:
         why = "ignored, as on a Kafka controller, in favor of the stores' locations and passwords"
         warnings.append(
@@ -144,21 +144,32 @@ def _with_variables(
     environment: Mapping[str, str],
     read_secret: Callable[[str], str],
     has_file: Callable[[str], bool],
-) -> tuple[dict[str, Text], list[str]]:
-    """Returns the mounted settings with those of the variables, and the names of the superseded variables."""
+) -> tuple[dict[str, Text], list[str], list[SettingProblem]]:
+    """Returns the mounted settings with those of the variables, the names of the superseded variables, and warnings."""
     variables = kafka_variables(environment)
     texts = dict(mounted) | {key_of(name): property_text(name, value) for name, value in variables.items()}
     superseded = [name for name in variables if _is_superseded(name, environment, texts, has_file)]
+    from_files: dict[str, Text] = {}
     for name in variables:
         if name in superseded:
             texts.pop(key_of(name), None)
         elif name in _STORE_FILES | _PASSWORD_FILES:
             origin, file_name = texts.pop(key_of(name)).origin, plain_value(environment, name)
             if file_name and name in _STORE_FILES:
-                texts[_STORE_FILES[name]] = Text(f"{SECRETS}/{file_name}", origin)
+                from_files[_STORE_FILES[name]] = Text(f"{SECRETS}/{file_name}", origin)
             elif file_name:
-                texts[_PASSWORD_FILES[name]] = Text(_password(name, file_name, read_secret), origin)
-    return texts, superseded
+                from_files[_PASSWORD_FILES[name]] = Text(_password(name, file_name, read_secret), origin)
+    warnings = [
+        SettingProblem(
+            origin=text.origin,
+            key=key,
+            why=f"it replaces the value of {texts[key].origin}, which a Kafka controller uses. Remove the wrong one",
+            is_warning=True,
+        )
+        for key, text in from_files.items()
+        if _value(texts, key) and texts[key].value != text.value
+    ]
+    return texts | from_files, superseded, warnings
 
 
 def _is_superseded(
