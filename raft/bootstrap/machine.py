@@ -119,13 +119,15 @@ class Bootstrap:
         self._is_round_valid = False
         reports = {address: answer for address, answer in answers.items() if isinstance(answer, Report)}
         decision = (
-            self._join(reports) or self._join_static(reports) or self._create(answers, reports, previous)
+            self._join(answers, reports)
+            or self._join_static(reports)
+            or self._create(answers, reports, previous)
         )
         if isinstance(decision, Format):
             self._own = attrs.evolve(self._own, state=State.VETO, reason="is formatting its directory")
         return decision
 
-    def _join(self, reports: Mapping[Address, Report]) -> Wait | Format | None:
+    def _join(self, answers: Answers, reports: Mapping[Address, Report]) -> Wait | Format | None:
         """Decides whether to join a peer's quorum. Returns None if no peer has one that this controller may join."""
         required = self._own.quorum_name
         members = [
@@ -150,7 +152,28 @@ class Bootstrap:
             keys = [(voter.id, voter.directory_id) for voter in report.initial_voters]
             if report.quorum_name == name and own_key in keys:
                 return Format(quorum_name=name, initial_voters=report.initial_voters)
-        return Format(quorum_name=name)
+        why = self._why_not_at_listed_address(answers) if self._has_static_list else None
+        return Wait(why) if why else Format(quorum_name=name)
+
+    def _why_not_at_listed_address(self, answers: Answers) -> str | None:
+        """Returns why this process may not be at its listed address, or None if it has responded there.
+
+        It will advertise that address, and replace the voter that has it. A copy of its configuration on another host
+        would thus remove an intact voter during that voter's restart.
+        """
+        for address, voter_id in self._listed.items():
+            answer = answers.get(address, "no response")
+            if voter_id != self._own.node_id:
+                continue
+            if isinstance(answer, str):
+                return self._cannot_reach_itself(address, answer)
+            if answer.directory_id != self._own.directory_id:
+                why = f"the server there {answer.reason}" if answer.reason else "another process responds"
+                return self._cannot_reach_itself(address, why)
+        return None
+
+    def _cannot_reach_itself(self, address: Address, why: str) -> str:
+        return f"it cannot reach itself at {address} ({why}): check node.id and {self._voters_key}"
 
     def _join_static(self, reports: Mapping[Address, Report]) -> Format | None:
         """Decides whether to run as a static voter. A Kafka controller does not say what its quorum is, so the start
@@ -210,7 +233,7 @@ class Bootstrap:
             if isinstance(answer, Report):
                 continue
             if address in self._listed:
-                yield f"it cannot reach itself at {address} ({answer}): check node.id and {self._voters_key}"
+                yield self._cannot_reach_itself(address, answer)
             else:
                 yield (
                     f"the bootstrap server {address} might have a log ({answer}): start it, or, if the cluster "

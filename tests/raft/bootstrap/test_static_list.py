@@ -8,7 +8,7 @@ import attrs
 import pytest
 
 from quorate.metadata.ids import quorum_name, random_uuid
-from quorate.raft.bootstrap.machine import Bootstrap, Format
+from quorate.raft.bootstrap.machine import Bootstrap, Format, Wait
 from quorate.raft.bootstrap.reports import Report, State, parse_voters
 from quorate.raft.bootstrap.storage import BootstrapDirectory
 from quorate.raft.core.election_state import ElectionState
@@ -111,6 +111,26 @@ def test_a_waiting_controller_names_the_missing_voter(is_plain):
 )
 def test_a_controller_joins_the_kind_of_quorum_that_its_peers_have(second, third, static_voters):
     assert decide(empty(1), second, third) == Format(quorum_name="cluster", static_voters=static_voters)
+
+
+@pytest.mark.parametrize("is_plain", [True, False])
+@pytest.mark.parametrize(
+    ("answer", "why"),
+    [
+        ("refused", "refused"),
+        (Report(state=State.VETO, reason="is starting"), "the server there is starting"),
+        (attrs.evolve(empty(1), directory_id=random_uuid(RNG)), "another process responds"),
+    ],
+)
+def test_a_copy_of_a_voter_on_another_host_does_not_join(is_plain, answer, why):
+    machine = Bootstrap(formatted(is_plain=is_plain).prepare(RNG), RNG, has_static_list=True)
+    machine.begin_round()
+
+    decision = machine.end_round(dict(zip(machine.addresses, (answer, "refused", DYNAMIC), strict=True)))
+
+    assert decision == Wait(
+        f"it cannot reach itself at a:9093 ({why}): check node.id and controller.quorum.voters"
+    )
 
 
 def test_a_controller_waits_beside_another_cluster():
