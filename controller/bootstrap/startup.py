@@ -59,7 +59,7 @@ async def bootstrap_directory(
     if directory.has_static_list:
         config = attrs.evolve(config, bootstrap_voters=())
     own_report, meta = directory.prepare(rng), directory.read_meta()
-    if own_report is None or (directory.has_static_list and _has_nobody_to_join(config, own_report)):
+    if own_report is None or (directory.has_static_list and _has_nobody_to_join(config, own_report, meta)):
         if config.bootstrap_voters and meta is not None and directory.is_unused(meta):
             _explain_unused_directory(meta)
         return _running_config(config, meta)
@@ -110,8 +110,10 @@ def _directory(config: ControllerConfig) -> BootstrapDirectory:
     return attrs.evolve(directory, voters=config.static_voters, new_cluster_id=None, has_static_list=True)
 
 
-def _has_nobody_to_join(config: ControllerConfig, own: Report) -> bool:
-    """Tells whether a controller that may only join knows no other address. Its start then explains that."""
+def _has_nobody_to_join(config: ControllerConfig, own: Report, meta: MetaProperties | None) -> bool:
+    """Tells whether a controller that was formatted only to join knows no other address. Its start explains that."""
+    if meta is not None and meta.may_create_quorum:
+        return False  # it waits, and reports its veto
     addresses = {*config.bootstrap_servers, *(voter.address for voter in own.listed_voters)}
     return own.state is State.VETO and len(addresses) == 1
 

@@ -7,6 +7,7 @@ from quorate.controller.advertised_hosts import advertised_endpoints, with_liste
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.files import RealFiles
 from quorate.raft.log.identity import read_meta
+from quorate.raft.log.retired import TAKE_OVER, Stage, SwapMark
 from quorate.server.config.settings import RawSettings
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.controller.bootstrap.controllers import controllers
@@ -92,6 +93,34 @@ def test_a_plain_format_refuses_a_new_directory_beside_kafkas_data(tmp_path):
     assert "storage take-over" in format_with(tmp_path, settings).checked(1).err
     assert not (tmp_path / "metadata").exists()
     format_with(tmp_path, settings, "-N").checked()
+
+
+def test_a_plain_format_beside_a_directory_that_was_taken_over_replaces_a_lost_disk(tmp_path):
+    (tmp_path / "kafka").mkdir()
+    mark = SwapMark(Stage.RETIRED, TAKE_OVER, "attempt", str(tmp_path / "metadata"))
+    (tmp_path / "kafka/meta.properties").write_bytes(mark.encode())
+
+    ran = format_with(tmp_path, {"log.dirs": tmp_path / "kafka"}).checked()
+
+    assert "to replace a lost disk" in " ".join(ran.out.split())
+    assert not read_meta(RealFiles(), tmp_path / "metadata").may_create_quorum
+
+
+def test_a_format_to_join_does_not_accept_a_directory_that_may_create_a_quorum(tmp_path):
+    format_with(tmp_path, {}).checked()
+
+    assert "may create a new quorum" in format_with(tmp_path, {}, "-N").checked(1).err
+
+
+async def test_a_single_voter_that_got_a_cluster_id_after_its_format_says_why_it_does_not_lead(tmp_path):
+    async with controllers(tmp_path, (1,)) as cluster:
+        settings = voter_list(cluster, (1,))
+        own = {"metadata.log.dir": cluster.directory(1)}
+        (await trio.to_thread.run_sync(format_with, tmp_path, own | settings)).checked()
+
+        cluster.start(1, settings={"quorate.bootstrap.voters": "", "cluster.id": CLUSTER_ID} | settings)
+
+        await cluster.logged(1, f"is waiting: this controller has cluster.id={CLUSTER_ID}")
 
 
 @pytest.mark.parametrize("advertised", [{}, {"advertised.listeners": "CONTROLLER://localhost:9093"}])

@@ -9,7 +9,12 @@ from quorate.admin.text import parsing
 from quorate.admin.text.parsing import is_digits
 from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.cli.commands.storage.kafka_broker import show_formatted_broker
-from quorate.cli.container.earlier_data import check_controller_volumes, has_kafka_data, log_dirs
+from quorate.cli.container.earlier_data import (
+    check_controller_volumes,
+    has_kafka_data,
+    is_taken_over,
+    log_dirs,
+)
 from quorate.cli.terminal.initial_voter_options import (
     InitialControllersOption,
     initial_voters,
@@ -149,14 +154,14 @@ def format_storage(
         first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram)),
         ignore_formatted=ignore_formatted,
         static_voters=_static_voters(node),
-        may_create_quorum=bool(_static_voters(node))
-        and not no_initial_controllers
-        and node.cluster_id is None,
+        may_create_quorum=not no_initial_controllers and _may_be_new_cluster(node),
     )
     _check_initial_voter(printer, node, plan)
     formatted = format_directory(plan, random.SystemRandom())
     if not formatted.already:
         warn_about_voters(plan.initial, node)
+    elif no_initial_controllers and formatted.meta.may_create_quorum:
+        raise _formatted_to_create(plan)
     levels = {METADATA_VERSION: metadata_version, **dict(others)}
     text = _formatted_text(node, plan, levels, already=formatted.already)
     printer.show(_document(node, plan, formatted, metadata_version), text)
@@ -178,6 +183,22 @@ def _document(
 
 def _static_voters(node: NodeConfig) -> tuple[NodeId, ...]:
     return tuple(voter.id for voter in node.static_voters) if isinstance(node, ControllerConfig) else ()
+
+
+def _may_be_new_cluster(node: NodeConfig) -> bool:
+    """Tells whether static voters are listed, and no cluster.id or take-over shows that their quorum exists."""
+    return (
+        bool(_static_voters(node)) and node.cluster_id is None and not any(map(is_taken_over, log_dirs(node)))
+    )
+
+
+def _formatted_to_create(plan: FormatPlan) -> Refused:
+    return Refused(
+        "This directory is already formatted, and may create a new quorum.",
+        where=str(plan.directory),
+        why="it was formatted without --no-initial-controllers, and has not joined a quorum yet",
+        remedy="stop the controller, run `quorate storage set-aside`, and repeat this command",
+    )
 
 
 def _check_initial_voter(printer: Printer, node: NodeConfig, plan: FormatPlan) -> None:
