@@ -41,7 +41,16 @@ SEEDS: Final = 10_000
 FUZZ_SECONDS: Final = 300.0
 FAULT_MINUTES: Final = 10.0
 KAFKA_PARTS: Final = ("whole", "kills")
-_SIMULATOR_KINDS: Final = ("ensemble", "minority", "failover", "mixed", "drift", "static", "bootstrap")
+_SIMULATOR_KINDS: Final = (
+    "ensemble",
+    "minority",
+    "failover",
+    "mixed",
+    "drift",
+    "static",
+    "bootstrap",
+    "first-start",
+)
 _ZOOKEEPERS: Final = ("quorate", "apache")
 _BROKER_SETUPS: Final = ((), ("--kafka", VERSIONS[0]), ("--controllers", "mixed", "--extra-moves", "2"))
 _COMPARISONS: Final = (

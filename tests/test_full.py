@@ -22,6 +22,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
         drift,
         static,
         bootstrap,
+        first_start,
         model,
         fuzzer,
         faults,
@@ -39,6 +40,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert drift.words == (*mixed.words[:-1], "drift")
     assert static.words == (*mixed.words[:-1], "static")
     assert bootstrap.words == (*mixed.words[:-1], "bootstrap")
+    assert first_start.words == (*mixed.words[:-1], "first-start")
     assert failover.words == (*mixed.words[:-1], "failover")
     assert model.words[2:] == ("tests.controller.model", "--seed", "3", "--count", "1000")
     assert fuzzer.words == ("env", "python3.14", "-m", "tests.fuzz", "--seconds", "300")

@@ -22,6 +22,9 @@ drift      voters with random configurations. After each rolling change, lost vo
            controller must become active within 20 s, or 60 s if links are cut
 bootstrap  controllers that start on empty disks, with interrupted file operations and wiped disks. There must never be
            two quorums
+first-start
+           the same with controller.quorum.voters: a playbook formats the disks, again and again, and voters come late
+           or change. No quorum may be created while a listed voter is intact
 steady     no faults at brokers, so none may be fenced
 
 In half of the seeds of `any`, `mixed` and `static`, an operator moves the leader. The seeds in `seeds.txt` run

@@ -17,12 +17,15 @@ from quorate.sim import kinds
 from quorate.sim.options import WITHOUT, WorldOptions, difference, with_value, without
 from quorate.sim.recording import Recording
 from quorate.sim.world import Outcome, World
+from tests.sim.bootstrap.first_start import FirstStartWorld, draw_first_start
 from tests.sim.bootstrap.world import BootstrapWorld, draw_bootstrap
 from tests.sim.figures import Figures
 from tests.sim.page import write_page
 from tests.sim.shrink import EVENTS_A_SECOND, SHRINK_EVENTS, shrink
 
-KINDS = {**kinds.KINDS, "bootstrap": draw_bootstrap}
+KINDS = {**kinds.KINDS, "bootstrap": draw_bootstrap, "first-start": draw_first_start}
+_WITHOUT_LOGS = {"bootstrap": BootstrapWorld, "first-start": FirstStartWorld}
+"""The kinds whose nodes start without a log, and their worlds."""
 FEW = 20
 """So many worlds are reported one by one."""
 REPORT_EVERY_S = 60
@@ -77,7 +80,7 @@ def parse(words: Sequence[str] | None = None) -> argparse.Namespace:
         arguments.shrink_events = int(arguments.shrink_s * EVENTS_A_SECOND)
     if arguments.html is not None and (arguments.count > 1 or arguments.forever):
         parser.error("--html shows one world: give one --seed")
-    if arguments.html is not None and arguments.kind == "bootstrap":
+    if arguments.html is not None and arguments.kind in _WITHOUT_LOGS:
         parser.error("--html cannot show nodes without a log: use --trace")
     return arguments
 
@@ -113,7 +116,7 @@ def options_of(seed: int, arguments: argparse.Namespace) -> WorldOptions:
 
 
 def _world_class(kind: str) -> type[World | BootstrapWorld]:
-    return BootstrapWorld if kind == "bootstrap" else World
+    return _WITHOUT_LOGS.get(kind, World)
 
 
 def world_of(seed: int, arguments: argparse.Namespace) -> World | BootstrapWorld:

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from quorate.sim.world import Outcome
+from tests.sim.bootstrap.first_start import MARKS as FIRST_START
 from tests.sim.bootstrap.world import MARKS as BOOTSTRAP
 
 FAULTS = (
@@ -79,6 +80,8 @@ class Figures:
         yield f"quorum: {self._listed(RAFT)}"
         if self.marks["quorum created"]:
             yield f"bootstrap: {self._listed(BOOTSTRAP)}"
+        if self.marks["plain format"]:
+            yield f"first starts: {self._listed(FIRST_START)}"
         yield f"whole clusters: {self._listed(WHOLE)}"
         yield f"clients: {self._listed(sorted(mark for mark in self.marks if _is_of_clients(mark)))}"
         yield f"brokers: {self._listed(sorted(mark for mark in self.marks if mark.startswith('image published')))}"

@@ -29,7 +29,7 @@ from tests.raft.log.faulty_files import FaultyFiles, ProcessEnds
 if TYPE_CHECKING:
     from tests.sim.bootstrap.world import BootstrapWorld
 
-_PATH: Final = Path("/metadata")
+PATH: Final = Path("/metadata")
 _QUERY_TIMEOUT_MS: Final = 1_000
 _ROUND_PAUSE_MS: Final = 250
 _SMALL_LOG: Final = LogConfig(preallocate_bytes=512, reserve_bytes=512)
@@ -60,13 +60,13 @@ class Host:
 
     @property
     def is_formatted(self) -> bool:
-        return layout.META_PROPERTIES in self.files.names(_PATH)
+        return layout.META_PROPERTIES in self.files.names(PATH)
 
     @property
     def _directory(self) -> BootstrapDirectory:
         return BootstrapDirectory(
             files=self.files,
-            path=_PATH,
+            path=PATH,
             node_id=self.id,
             listener=LISTENER,
             voters=self._world.listed,
@@ -85,7 +85,7 @@ class Host:
         """Half of the crashes only kill the process, so its successor sees files that are not durable yet."""
         if self.node is not None and self.node.up:
             self.node.crash()
-            QuorumStateFile(self.files, _PATH).write(self.node.disk.election)
+            QuorumStateFile(self.files, PATH).write(self.node.disk.election)
         elif self.is_up:
             self._world.marks["crash before Raft"] += 1
             self._world.trace.fault(self.name, "crashes")
@@ -112,31 +112,35 @@ class Host:
     def _prepare(self) -> None:
         own = self._directory.prepare(self._rng)
         if own is None:
-            self._run_raft()
+            self._open()
             return
         self._own = own
         self._world.invariants.check_identity(ReplicaKey(self.id, own.directory_id))
-        self._drop_node()
-        self._machine = Bootstrap(own, self._rng)
+        if (
+            not self._directory.has_static_list
+        ):  # with that list, a directory that has run Raft stays a member
+            self._drop_node()
+        self._machine = Bootstrap(own, self._rng, has_static_list=self._directory.has_static_list)
         self._begin_round(self._machine)
 
     def _format(self, decision: Format) -> None:
         assert self._own is not None
         self._directory.format(self._own, decision, (), self._rng)
         self._machine = None
-        self._run_raft()
+        self._open()
 
-    def _run_raft(self) -> None:
+    def _open(self) -> None:
         if self.node is None:
             opened = open_directory(
-                _PATH, node_id=self.id, is_controller=True, files=self.files, log_config=_SMALL_LOG
+                PATH, node_id=self.id, is_controller=True, files=self.files, log_config=_SMALL_LOG
             )
             log = SimLog()
             with closing(opened):
                 if control := opened.log.summary().control:
                     log.format(*(record for _, record in control))
             self._meta = opened.meta
-            self.node = self._world.add_node(opened.meta, Disk(opened.election, log))
+            joins = layout.JOINS in self.files.names(PATH)
+            self.node = self._world.add_node(opened.meta, Disk(opened.election, log), auto_join=joins)
         self.node.start()
 
     # ---- rounds ------------------------------------------------------------------------------------------
@@ -195,15 +199,15 @@ class Host:
     def delete_files(self) -> None:
         """Like `rm -r DIRECTORY/*`, which leaves hidden files."""
         self._lose_log("loses all but its hidden files")
-        for name in layout.occupants(self.files.names(_PATH)):
-            self.files.remove(_PATH / name)
-        self.files.sync_directory(_PATH)
+        for name in layout.occupants(self.files.names(PATH)):
+            self.files.remove(PATH / name)
+        self.files.sync_directory(PATH)
 
     def set_aside(self) -> None:
         """Leaves the names that `storage set-aside` leaves."""
         self.delete_files()
-        self.files.open(_PATH / f"{layout.SET_ASIDE_PREFIX}1", "replace").close()
-        self.files.sync_directory(_PATH)
+        self.files.open(PATH / f"{layout.SET_ASIDE_PREFIX}1", "replace").close()
+        self.files.sync_directory(PATH)
         self._world.invariants.set_aside.add(self.id)
         self._world.marks["log set aside"] += 1
 

@@ -6,10 +6,23 @@ from collections.abc import Collection, Sequence
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
-from quorate.sim.members import Voters
+from quorate.sim.members import Members, Voters
 from quorate.sim.network import Network
 from quorate.sim.node import SimNode
 from quorate.sim.safety_checks import RaftInvariants
+
+
+class _JoiningMembers(Members):
+    """Besides an operator, a controller that joins by itself may change the voters."""
+
+    def __init__(self, first: Sequence[ReplicaKey], marks: Counter[str]) -> None:
+        super().__init__(first, marks)
+        self.joining: set[ReplicaKey] = set()
+
+    def _check_requested(self, node: SimNode, key: ReplicaKey, *, joins: bool) -> None:
+        is_replaced = any(other.id == key.id and other != key for other in self.joining)
+        if not (key in self.joining if joins else is_replaced):
+            super()._check_requested(node, key, joins=joins)
 
 
 class QuorumInvariants(RaftInvariants):
@@ -24,6 +37,7 @@ class QuorumInvariants(RaftInvariants):
         marks: Counter[str],
     ) -> None:
         super().__init__(list(voters), network, marks)
+        self.members = _JoiningMembers(list(voters), marks)
         self.cluster_id = cluster_id
         self.initial_voters = voters
         self.joined: set[ReplicaKey] = set()
@@ -57,7 +71,9 @@ class BootstrapInvariants:
     def check_identity(self, key: ReplicaKey) -> None:
         check(key not in self.wiped, f"n{key.id} keeps its identity after its disk was wiped")
 
-    def on_log_opened(self, key: ReplicaKey, cluster_id: str, voters: Voters) -> QuorumInvariants:
+    def on_log_opened(
+        self, key: ReplicaKey, cluster_id: str, voters: Voters, *, auto_join: bool
+    ) -> QuorumInvariants:
         """Returns the quorum of a directory that is about to run Raft for the first time."""
         self.check_identity(key)
         if voters and all(quorum.initial_voters != voters for quorum in self.quorums):
@@ -68,6 +84,8 @@ class BootstrapInvariants:
             f"there are two quorums: n{key.id} joins another one than the newest",
         )
         quorum.joined.add(key)
+        if auto_join:
+            quorum.members.joining.add(key)
         self._marks["joins as a voter" if key in quorum.initial_voters else "joins as an observer"] += 1
         return quorum
 

@@ -8,7 +8,7 @@ import random
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import ClassVar, Final
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
@@ -72,6 +72,8 @@ def draw_bootstrap(seed: int) -> WorldOptions:
 class BootstrapWorld:
     """Has the interface of `World` that the command line and the shrinker use."""
 
+    _host_class: ClassVar[type[Host]] = Host
+
     def __init__(
         self, seed: int, options: WorldOptions | None = None, show: Callable[[str], None] | None = None
     ) -> None:
@@ -86,10 +88,11 @@ class BootstrapWorld:
         self.network = Network(self.options, self.schedule, self.trace, self._fork_rng())
         self._values = Values()
         self._clients = Clients(self.schedule, self._values, self.marks, self._fork_rng())
-        self._hosts = [Host(NodeId(id), self, self._fork_rng()) for id in range(1, self.options.voters + 1)]
+        ids = [NodeId(id) for id in range(1, self.options.voters + self.options.spares + 1)]
+        self._hosts = [self._host_class(id, self, self._fork_rng()) for id in ids]
         self.hosts = {host.address: host for host in self._hosts}
-        self.listed = tuple(ListedVoter(host.id, host.address) for host in self._hosts)
-        self.invariants = BootstrapInvariants([host.id for host in self._hosts], self.network, self.marks)
+        self.listed = tuple(ListedVoter(host.id, host.address) for host in self._hosts[: self.options.voters])
+        self.invariants = BootstrapInvariants([voter.id for voter in self.listed], self.network, self.marks)
         self._pausing: set[Host] = set()
 
     def _fork_rng(self) -> random.Random:
@@ -116,7 +119,7 @@ class BootstrapWorld:
     def restart_later(self, host: Host) -> None:
         self.schedule.after(self._rng.randint(*self.options.down_ms), host.start)
 
-    def add_node(self, meta: MetaProperties, disk: Disk) -> SimNode:
+    def add_node(self, meta: MetaProperties, disk: Disk, *, auto_join: bool) -> SimNode:
         """Raft gets the network's constant cluster id. The invariants have compared the real ones by then."""
         key = ReplicaKey(meta.node_id, meta.directory_id)
         peers = [voter.address for voter in self.listed if voter.id != key.id]
@@ -124,13 +127,21 @@ class BootstrapWorld:
         node = SimNode(
             # With the default backoff, retries at peers that are down would use up most events of a seed.
             QuorumConfig(
-                replica=key, cluster_id=CLUSTER_ID, bootstrap=servers, retry_backoff_ms=150, durable=True
+                replica=key,
+                cluster_id=CLUSTER_ID,
+                bootstrap=servers,
+                retry_backoff_ms=150,
+                durable=True,
+                auto_join=auto_join,
+                endpoints=(Endpoint(LISTENER, "host", FIRST_PORT + key.id),) if auto_join else (),
             ),
             disk,
             options=self.options,
             schedule=self.schedule,
             network=self.network,
-            safety_checks=self.invariants.on_log_opened(key, meta.cluster_id, voters_on(disk)[1]),
+            safety_checks=self.invariants.on_log_opened(
+                key, meta.cluster_id, voters_on(disk)[1], auto_join=auto_join
+            ),
             make_machine=lambda _: Machine(self._values),
             trace=self.trace,
             marks=self.marks,
@@ -190,16 +201,23 @@ class BootstrapWorld:
 
     # ---- running -----------------------------------------------------------------------------------------
 
-    def run(self, steps: int | None = None) -> Outcome:
-        """Runs the safety phase and the liveness phase."""
-        steps, options = STEPS if steps is None else steps, self.options
+    def _first_start(self, host: Host) -> None:
+        self.restart_later(host)
+
+    def _plan(self) -> None:
+        options = self.options
         for host in self._hosts:
-            self.restart_later(host)
+            self._first_start(host)
         self._repeat(options.crash_every_ms, self._crash)
         self._repeat(options.wipe_every_ms, self._wipe)
         self._repeat(options.partition_every_ms, lambda: self._isolate(self._rng.choice(self._hosts)))
         self._repeat(options.pause_every_ms, lambda: self._pausing.add(self._rng.choice(self._hosts)))
         self._repeat(options.propose_every_ms, self._propose)
+
+    def run(self, steps: int | None = None) -> Outcome:
+        """Runs the safety phase and the liveness phase."""
+        steps = STEPS if steps is None else steps
+        self._plan()
         violation = leader_after_ms = None
         try:
             while self.trace.events < steps and self.schedule.run_next():
