@@ -3,13 +3,14 @@
 It takes a new process: a namespace belongs to a thread, so pooled threads and the fork server would stay outside.
 """
 
+import contextlib
 import functools
 import inspect
 import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from tests.e2e.conftest import skip
@@ -36,6 +37,16 @@ def namespace_prefix(probe: tuple[str, ...] = ("true",)) -> list[str]:
     if done.returncode != 0:
         raise NoNamespaceError(done.stderr.strip())
     return prefix
+
+
+@contextlib.contextmanager
+def other_namespace(*options: str) -> Iterator[int]:
+    """Yields the id of a process that keeps a new network namespace alive. `options` are for `unshare`."""
+    command = ["unshare", "--net", *options, "sh", "-c", "ip link set lo up && echo ready && exec cat"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout is not None
+        assert holder.stdout.readline()
+        yield holder.pid
 
 
 def is_in_own_namespace() -> bool:

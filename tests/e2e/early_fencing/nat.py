@@ -5,17 +5,16 @@ the controller, a broker --- masquerades, and forwards --- a broker with that po
                              one port                    and one without
 """
 
-import contextlib
 import pathlib
 import subprocess
 import sys
-from collections.abc import Iterator
 from typing import Final
 
 import trio
 
 from tests.e2e.early_fencing.cluster import ProbedCluster
 from tests.e2e.mixed.cluster import Cell
+from tests.rigs.namespaces import other_namespace
 from tests.rigs.nodes import Kind, Node
 
 _CONTROLLER_HOST: Final = "192.0.2.1"
@@ -43,16 +42,6 @@ class _RoutedCluster(ProbedCluster):
             "listeners": f"{name}://0.0.0.0:{node.place.port}",
             "advertised.listeners": f"{name}://{host}:{node.place.port}",
         }
-
-
-@contextlib.contextmanager
-def _namespace() -> Iterator[int]:
-    """Yields the id of a process that keeps a new network namespace alive."""
-    command = ["unshare", "--net", "sh", "-c", "ip link set lo up && echo ready && exec cat"]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
-        assert holder.stdout is not None
-        assert holder.stdout.readline()
-        yield holder.pid
 
 
 def _enter(namespace: int) -> list[str]:
@@ -118,7 +107,7 @@ async def _check(directory: pathlib.Path, router: int, private: int) -> None:
 def main(directory: str) -> None:
     if subprocess.run(["ip", "route"], capture_output=True, check=True).stdout:
         raise SystemExit("This program changes the network, so it runs only in an empty network namespace.")
-    with _namespace() as router, _namespace() as private:
+    with other_namespace() as router, other_namespace() as private:
         trio.run(_check, pathlib.Path(directory), router, private)
 
 
