@@ -7,8 +7,8 @@ from typing import Any, Final, NamedTuple
 from quorate.metadata.command_errors import option_value
 
 FORMS: Final = (
-    "give an offset, a time before now such as 10m, 2h or 3d, or a time such as\n"
-    "09:55 (today), '2026-03-02 09:55' or 2026-03-02T08:55:30Z"
+    "give an offset, a time before now such as 10m, 2h or 3d,\n"
+    "or a time such as 09:55 (today), '2026-03-02 09:55' or 2026-03-02T08:55:30Z"
 )
 _AGO: Final = re.compile("".join(f"(?:([0-9]{{1,9}}){unit})?" for unit in "dhms"))
 _UNITS_MS: Final = (86_400_000, 3_600_000, 60_000, 1_000)

@@ -29,9 +29,16 @@ def secret_placeholder(number: int) -> str:
 
 
 def has_secret_config(pairs: str) -> bool:
-    """Tells whether `KEY=VALUE,…` has a sensitive key. As in Kafka, an unknown key counts as sensitive."""
+    """Tells whether `KEY=VALUE,…` has a sensitive key. As in Kafka, an unknown key counts as sensitive.
+
+    The name of a guardrail does not.
+    """
     from quorate.metadata.configs import keys  # slow, and only errors need it
+    from quorate.metadata.image.guardrails import GuardrailKind
 
     known = {**keys.CLIENT_METRICS_KEYS, **keys.GROUP_KEYS, **keys.TOPIC_KEYS, **keys.BROKER_KEYS}
     names = (keys.base_name(key) for key in _KEY.findall(pairs) if not _QUOTA.fullmatch(key))
-    return any(name not in known or known[name].sensitive for name in names)
+    guardrails = tuple(f"{kind}." for kind in GuardrailKind)
+    return any(
+        known[name].sensitive if name in known else not f"{name}.".startswith(guardrails) for name in names
+    )

@@ -383,8 +383,8 @@ def _reject_split_time(command: Any, tokens: Sequence[Token]) -> None:
         if previous.name in times and not token.name:
             raise Unparsable(
                 f"Unexpected argument {token.argv[0]!r} after the time of {previous.name}.",
-                remedy="put a time with spaces in quotation marks, such as '2026-03-02 13:47'\n"
-                "or '13:47 UTC'. Ten minutes ago is 10m",
+                remedy="put a time with spaces in quotation marks, such as\n"
+                "'2026-03-02 13:47' or '13:47 UTC'. Ten minutes ago is 10m",
             )
 
 

@@ -129,6 +129,19 @@ def test_a_restore_of_all_ends_with_what_still_differs_and_its_commands_repair_t
     assert "It is another topic" in do(f"{line} --yes").out
 
 
+@pytest.mark.parametrize("guardrail", ["protect.topic.guarded-1=true", "max.partitions=500000"])
+def test_the_printed_command_sets_a_removed_guardrail_again(do, guardrail):
+    name = guardrail.partition("=")[0]
+    do(f"guardrails set {guardrail}")
+    do(f"guardrails remove {name}")
+    offset = do("history show --json").json()["changes"][-1]["offset"]
+    (part,) = do(f"history restore --change {offset} --json", code=1).json()["remaining"]
+    assert part["command"].startswith(f"quorate guardrails set {guardrail} --bootstrap ")
+    call_main(*shlex.split(part["command"])[1:]).checked()
+    assert do(f"history restore --change {offset} --json").json()["remaining"] == []
+    do(f"guardrails remove {name}")
+
+
 def test_one_change_is_undone_and_the_rest_of_it_is_named(do):
     def last_offset():
         return do("history show --json").json()["changes"][-1]["offset"]

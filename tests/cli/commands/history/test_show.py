@@ -236,14 +236,17 @@ def test_the_offset_for_a_topic_that_was_created_again_is_before_its_deletion(lo
     deleted = log.delete("orders")
     log.delete("orders-retry")
     log.create("orders")
-    advice = (
-        f"Topic orders was deleted and created again. Its state before the deletion is --at {deleted - 1}."
-    )
+    advice = [
+        "Topic orders was deleted and created again.",
+        f"Its state before the deletion is --at {deleted - 1}.",
+    ]
 
-    assert [line for line in show(*words.split()).out.splitlines() if "--at" in line] == [advice]
+    assert [
+        line for line in show(*words.split()).out.splitlines() if "--at" in line or "again." in line
+    ] == advice
 
     changed = log.write(config("orders", "retention.ms", "5"))
-    assert f"--at {changed - 1} for the last.\n{advice}" in show(*words.split()).out
+    assert f"--at {changed - 1} for the last.\n{advice[0]}\n{advice[1]}" in show(*words.split()).out
 
 
 def test_a_period_that_begins_beyond_the_log_is_refused(log, tmp_path):
