@@ -35,12 +35,11 @@ class WithSecureListener(Cluster):
 
     def __init__(self, directory, layout, host):
         super().__init__(directory, layout, host)
-        self._certificates = Certificates(directory / "certificates")
+        self._keystore = Certificates(directory / "certificates").issue("broker.pem", "localhost").read_text()
 
-    def new_secrets(self, password):
-        chain, begin, key = (
-            self._certificates.issue("broker.pem", "localhost").read_text().partition("-----BEGIN PRI")
-        )
+    def secrets(self, password):
+        """The certificate stays, because Kafka rejects one with another subject."""
+        chain, begin, key = self._keystore.partition("-----BEGIN PRI")
         return {
             f"{_SECURE}ssl.keystore.certificate.chain": " ".join(chain.split()),
             f"{_SECURE}ssl.keystore.key": " ".join((begin + key).split()),
@@ -53,7 +52,7 @@ class WithSecureListener(Cluster):
             settings["listeners"] += f",SECURE://127.0.0.1:{self.new_port()}"
             settings["listener.security.protocol.map"] += ",SECURE:SASL_SSL"
             settings |= {"sasl.enabled.mechanisms": "PLAIN", f"{_SECURE}ssl.keystore.type": "PEM"}
-            settings |= self.new_secrets("static")
+            settings |= self.secrets("static")
         return settings
 
 
@@ -150,7 +149,7 @@ def test_a_move_shows_the_data_that_it_waits_for(cluster, console, tmp_path):
 def test_no_response_has_a_dynamic_keystore_or_jaas_entry(cluster, console, tmp_path):
     hidden = []
     for password in ("hunter2-first", "hunter2-second"):
-        secrets = cluster.new_secrets(password)
+        secrets = cluster.secrets(password)
         file = tmp_path / "secrets.properties"
         file.write_text("".join(f"{key}={value}\n" for key, value in secrets.items()))
         run(cluster, "configs", "alter", "--broker=101", "--add-config-file", str(file))
