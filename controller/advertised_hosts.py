@@ -48,8 +48,8 @@ def advertised_endpoints(config: ControllerConfig, stored: Sequence[Endpoint] = 
 def with_listed_address(config: ControllerConfig) -> ControllerConfig:
     """Replaces an advertised loopback address by the controller's entry in controller.quorum.voters.
 
-    Kafka's static voters use only that list, so such a configuration works there. A dynamic quorum would publish the
-    loopback address, and a voter with a new disk would not recognize its former entry.
+    Kafka's static voters reach each other by that list, so such configurations exist. A dynamic quorum would
+    publish the loopback address, and a voter with a new disk would not recognize its former entry.
     """
     first = _first(config, config.advertised_listeners)
     host = _listed_host(config) if config.static_voters else None

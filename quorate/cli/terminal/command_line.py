@@ -97,6 +97,8 @@ class _Running:
 
     root: Any = None
     line: Line | None = None
+    commands: dict[tuple[str, ...], Any] = attrs.Factory(dict)
+    """The commands that were loaded for suggestions, by their paths. One output may suggest thousands."""
 
 
 _RUNNING: Final[contextvars.ContextVar[_Running]] = contextvars.ContextVar("command_line")
@@ -188,10 +190,13 @@ def line_of(path: Sequence[str], command: Any, args: Sequence[str]) -> Line:
 
 
 def _parse(args: Sequence[str]) -> Line:
-    command, depth = _RUNNING.get(_Running()).root, 0
+    running = _RUNNING.get(_Running())
+    command, depth = running.root, 0
     while depth < len(args) and args[depth] in getattr(command, "commands", ()):
-        command = command.load(args[depth], command.commands[args[depth]])
-        depth += 1
+        path = tuple(args[: depth + 1])
+        if path not in running.commands:
+            running.commands[path] = command.load(args[depth], command.commands[args[depth]])
+        command, depth = running.commands[path], depth + 1
     return line_of(args[:depth], command, args[depth:])
 
 

@@ -29,6 +29,8 @@ from quorate.procedures.undo.result import after_steps
 from quorate.procedures.undo.selection import Selection, SingleChange
 
 _MAX_UNSELECTED: Final = 10
+_MAX_LISTED: Final = 100
+"""The most deleted topics, and kept ACLs, in the text. The plan is whole, because the user confirms it."""
 _MAX_REMAINING: Final = 10
 """The most differences that the text lists for each kind and danger."""
 _KIND_OPTIONS: Final = ("--all", "--broker", "--broker-defaults", "--remove-added-acls")
@@ -98,16 +100,18 @@ class Report:
             lines += ["", "Left out:"]
         for step, why in plan.left_out:
             lines += [*_step_lines(step), *_wrapped(f"Reason: {why}.", 4)]
-        for name in plan.deleted_topics:
+        for name in plan.deleted_topics[:_MAX_LISTED]:
             text = f"topic {name} was deleted, and its messages are gone. To create it again, empty:"
             lines += [*_wrapped(text, 2), f"    {related(*creation_command(self._before, name))}"]
+        lines += _omitted(plan.deleted_topics)
         if plan.kept_acls:
             lines += [
                 "",
                 "These ACLs were added since, and stay. To remove one, select its resource by",
                 "the exact name and pattern type below, and add --remove-added-acls:",
             ]
-            lines += [f"  {printable(acl_sentence(acl))}" for acl in plan.kept_acls]
+            lines += [f"  {printable(acl_sentence(acl))}" for acl in plan.kept_acls[:_MAX_LISTED]]
+            lines += _omitted(plan.kept_acls)
         if self.unselected:
             lines += ["", f"Not selected: {plural(len(self.unselected), 'change')}, such as"]
             lines += [line for step in self.unselected[:_MAX_UNSELECTED] for line in _step_lines(step)]
@@ -170,6 +174,11 @@ class Report:
             "warnings": plan.warnings,
             "remaining": remaining and [_remaining_document(part, line_of) for part in remaining],
         }
+
+
+def _omitted(items: Sequence[object]) -> list[str]:
+    count = len(items) - _MAX_LISTED
+    return [f"  and {count:,} more, which --json lists"] if count > 0 else []
 
 
 def _remaining_lines(remaining: Sequence[Difference]) -> Iterator[str]:

@@ -180,6 +180,15 @@ def test_the_clusters_first_acl_returns_because_the_controller_allows_nobody_by_
     assert do(f"history restore --at {at} --cluster --yes").out.endswith("\n\nMade 1 change.\n")
 
 
+def test_the_text_lists_a_hundred_deleted_topics_and_counts_the_others(do):
+    names = ",".join(f"many-{number}" for number in range(103))
+    do(f"topics create --topic {names}")
+    at = _now(do)
+    do(f"topics delete --topic {names} --yes")
+    text = do(f"history restore --at {at} --topic {names} --dry-run", code=1).out
+    assert (text.count("topics create"), "and 3 more, which --json lists" in text) == (100, True)
+
+
 def test_a_selection_without_a_change_shows_what_it_missed(do):
     grant = "--topic pay- --resource-pattern-type prefixed --allow-principal User:app --operation Write"
     do(f"acls add {grant}")
