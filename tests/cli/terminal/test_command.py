@@ -66,8 +66,8 @@ def test_timeout_option_overrides_the_zookeeper_file(
 
 @pytest.mark.parametrize(("option", "passed"), [([], []), (["--timeout=10"], ["--timeout=10.0"])])
 def test_console_passes_an_explicit_timeout_to_its_commands(run, monkeypatch, option, passed):
-    def stop(_self, cluster_options):
-        raise Refused(" ".join(cluster_options))
+    def stop(_self, refreshed_options):
+        raise Refused(" ".join(refreshed_options.__self__.latest))
 
     monkeypatch.setattr(Actions, "__init__", stop)
 
