@@ -19,7 +19,7 @@ from quorate.zookeeper.znodes import Tree, Znode
 
 _REMEDY_BEFORE_COPY: Final = (
     "Stop the cluster, and move it with `quorate migrate offline` (docs/offline-migration.md). Or migrate to Kafka's "
-    "own controllers first, then use `quorate storage import-kraft` (docs/replace-controllers.md)"
+    "own controllers first, then use `quorate storage import-kraft` (docs/import-export-kraft.md)"
 )
 _REMEDY_AFTER_COPY: Final = "Restart the broker in KRaft mode, or roll back with `quorate migrate rollback`"
 

@@ -51,7 +51,7 @@ storage:
 # The names of claims that an earlier installation has left, and beside which an empty cluster may start.
 ignoredClaims: []
 # The default is half a core, and 1Gi for a controller or 2Gi for an ensemble member.
-# An ensemble needs more memory if you raise quorate.tree.max.bytes (docs/kubernetes.md#install-an-ensemble).
+# An ensemble needs more memory if you raise quorate.tree.max.bytes (docs/ensemble-containers.md#install-on-kubernetes).
 resources: {}
 
 tls:

@@ -1,4 +1,4 @@
-# A ZooKeeper ensemble of three Quorate members, without TLS. See docs/containers.md.
+# A ZooKeeper ensemble of three Quorate members, without TLS. See docs/ensemble-containers.md.
 name: quorate-ensemble
 
 x-member: &member

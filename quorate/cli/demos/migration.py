@@ -330,6 +330,4 @@ class _Demo:
     def _summarize(self) -> None:
         took = time.monotonic() - self.began
         self.path.write_text(self.report.html(took), encoding="utf-8")
-        say(
-            f"\nMigration and rollback succeeded, in {took:.0f} s. No acknowledged change was lost. Report: {self.path}"
-        )
+        say(f"\n{page.verdict(took)} Report: {self.path}")

@@ -18,6 +18,11 @@ KAFKA_NOTICE: Final = (
 )
 
 
+def verdict(took_s: float) -> str:
+    """The result of a demo that ran to its end. A failed check ends it earlier, without a report."""
+    return f"Migration and rollback succeeded, in {took_s:.0f} s. No acknowledged change was lost."
+
+
 @attrs.frozen
 class Row:
     """The comparison of one kind of metadata between ZooKeeper and the quorum."""
@@ -78,7 +83,7 @@ class DemoReport:
                 zip(self.chapters, [*ends, took_s], strict=True), start=1
             )
         )
-        page = _PAGE.replace("%NOTICE%", _marked(KAFKA_NOTICE)).replace("%TOOK%", f"{took_s:.0f}")
+        page = _PAGE.replace("%NOTICE%", _marked(KAFKA_NOTICE)).replace("%VERDICT%", verdict(took_s))
         return page.replace("%CHAPTERS%", chapters)
 
 
@@ -168,9 +173,10 @@ tbody th { text-align: left; font-weight: 500; padding-left: 0; }
 }
 </style></head><body>
 <h1>Migration from ZooKeeper to a quorum, and a rollback</h1>
-<aside>%NOTICE%</aside>
-<p>Written by <code>quorate migrate demo</code> in %TOOK% s. It ran ZooKeeper, three brokers and three controllers as
+<p class="verdict"><strong>%VERDICT%</strong></p>
+<p><code>quorate migrate demo</code> ran ZooKeeper, three brokers and three controllers as
 processes. The tables count the entries in ZooKeeper and in the quorum, and say whether their contents are equal.</p>
+<aside>%NOTICE%</aside>
 %CHAPTERS%
 </body></html>
 """

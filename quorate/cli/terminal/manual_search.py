@@ -44,7 +44,8 @@ _SYNONYMS: Final = """
     controller voter, node broker, node controller, node server host machine, kubernetes k8s, docker container,
     zookeeper zk, console ui gui, monitoring metrics, health healthy unhealthy status, offline leaderless,
     fail failure crash dead down lost, lose lost loss, corrupt damaged, stuck stalled hang, slow lag,
-    safe graceful, multiple several, memory ram, sizing hardware capacity requirements, performance benchmark
+    safe graceful, multiple several, memory ram, sizing hardware capacity requirements, performance benchmark,
+    level verbosity verbose
 """
 """Groups of words that find each other, separated by commas."""
 INEXACT_WEIGHT: Final = 0.7
@@ -107,7 +108,7 @@ def entries(page: str, markdown: str) -> Iterator[Entry]:
 def _plain(markdown: str) -> str:
     text = re.sub(r"!?\[([^]\n]*)\]\([^)]*\)", r"\1", markdown)
     text = re.sub(r"(?m)<!--.*?-->|```\w*|`|\*\*|\*\b|\b\*|^\|[-|: ]+$|^[|-] | \|$", "", text)
-    return " ".join(text.replace(" | ", " · ").split())
+    return " ".join(text.replace(". | ", ". ").replace(" | ", " · ").split())
 
 
 @functools.cache

@@ -206,6 +206,23 @@ def index():
 
 
 @pytest.mark.parametrize(
+    ("query", "anchor"),
+    [
+        ("increase log verbosity", "change-the-log-level-and-rotate-logs"),
+        ("NOT_CONTROLLER", "a-client-gets-not_controller"),
+    ],
+)
+def test_search_finds_the_section_that_says_what_to_do(query, anchor, index):
+    assert index.search(query)[0].anchor == anchor
+
+
+def test_an_excerpt_from_a_table_begins_with_a_word():
+    (entry,) = manual_search.entries("guide", "# Guide\n| They are down. | Start them. | none | yes |\n")
+
+    assert manual_search.excerpt(entry, "start") == "Start them. none · yes"
+
+
+@pytest.mark.parametrize(
     "query", ["restore a backup", "leader election", "migration rollback", "recover brokers"]
 )
 def test_search_keeps_zookeeper_and_lightweight_brokers_off_a_kafka_operators_path(query, index):

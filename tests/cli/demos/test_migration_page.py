@@ -44,7 +44,13 @@ def test_the_page_loads_no_external_resources():
     assert not re.search(r"https?:|\bsrc=|<script|<link|@import|url\(", report().html(1))
 
 
-def test_the_page_begins_with_the_notice_about_kafka_brokers():
+def test_the_verdict_follows_the_title():
+    first_line = report().html(10).partition("</h1>\n")[2].splitlines()[0]
+
+    assert "Migration and rollback succeeded, in 10 s. No acknowledged change was lost." in first_line
+
+
+def test_the_notice_about_kafka_brokers_precedes_the_steps():
     assert "they need the offline migration" in report().html(10).partition("<h2>")[0]
 
 
