@@ -105,12 +105,10 @@ def test_unused_certificates_and_logins_get_a_warning() -> None:
         RawSettings.of(BASE | TLS | {"sasl.enabled.mechanisms": "PLAIN", "sasl.jaas.config": ENTRY})
     )
 
-    assert {one.key: one.why.rpartition(" ")[2] for one in warnings} == {
-        "ssl.keystore.type": "TLS",
-        "ssl.keystore.location": "TLS",
-        "sasl.enabled.mechanisms": "SASL",
-        "sasl.jaas.config": "SASL",
-    }
+    assert sorted(one.why.partition("no listener of this node uses ")[2] for one in warnings) == [
+        "SASL: sasl.enabled.mechanisms, sasl.jaas.config",
+        "TLS: ssl.keystore.location, ssl.keystore.type",
+    ]
     assert ControllerConfig.from_raw(RawSettings.of(BASE | TLS | TLS_MAP))[1] == ()
 
 
