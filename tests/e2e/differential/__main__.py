@@ -50,7 +50,7 @@ def main() -> int:
         print(f"{count:6} {row}")
     print(
         f"{options.count} histories beside Kafka {options.kafka}, of which {totals['early']} ended early: "
-        f"{totals['comparisons']} comparisons, {totals['undocumented']} differences that docs/differences.md lacks, "
+        f"{totals['comparisons']} comparisons, {totals['undocumented']} undocumented differences, "
         f"{totals['violations']} violations of the law in {totals['verdicts']} verdicts"
     )
     has_failed = totals["undocumented"] + totals["violations"] > 0

@@ -1,4 +1,4 @@
-"""Says which rows of docs/differences.md, or which entries of `BOOKKEEPING`, explain a difference."""
+"""Says which rows of docs/differences.md, or entries of `RARE_CASES` and `BOOKKEEPING`, explain a difference."""
 
 from typing import Final
 
@@ -11,6 +11,69 @@ RULES: Final = [
     for subject in (brokers, disks, elections, eligibility, reassignments, requests)
     for rule in subject.RULES
 ]
+
+RARE_CASES: Final = {
+    "preferred election, preferred replica not available": (
+        "Kafka: may elect another replica or tidy the partition's lists, and succeeds. Quorate: "
+        "PREFERRED_LEADER_NOT_AVAILABLE."
+    ),
+    "successors of the last leader": (
+        "Kafka: there are none: a last leader that returns with an empty disk is elected. Quorate: a replica "
+        "that lost its eligibility with a directory takes that leader's place. Kafka nodes get only the first "
+        "last known replica, so a Kafka controller elects the last leader."
+    ),
+    "eligible leader replica that is elected, and may commit alone": (
+        "Kafka: the others stay eligible, although they miss its messages. Quorate: the others are no longer "
+        "eligible."
+    ),
+    "eligible or last known replica that a reassignment removes": (
+        "Kafka: stays in its list. Trying to elect it fails the whole operation, such as the unfencing of any "
+        "broker. Quorate: leaves its list."
+    ),
+    "heartbeat that reports a failed directory, and changes the broker's state": (
+        "Kafka: does both at once, and can elect the failed replica. Quorate: takes two heartbeats, and "
+        "removes the directory before it unfences. The broker leads one heartbeat later."
+    ),
+    "leaderless partition whose replica gets an online directory": (
+        "Kafka: that replica leads at a later election, such as when any broker is unfenced. Quorate: it "
+        "leads at once."
+    ),
+    "replica that its leader has added to the ISR, although its directory has failed": (
+        "Kafka: stays in the ISR, where it can end or cancel a reassignment, and keeps eligible replicas from "
+        "leading. Quorate: leaves the ISR with the partition's next change."
+    ),
+    "inactive broker in the ISR of an offline partition, after a cancelled reassignment": (
+        "Kafka: stays in the ISR, and counts for the end of a reassignment. Quorate: becomes an eligible "
+        "leader replica at the partition's next change, or at a controller failover."
+    ),
+    "reassignment that drops a replica which is still being added": (
+        "Kafka: keeps waiting for that replica. Quorate: ends without it. The replicas that the new target "
+        "omits are removed sooner."
+    ),
+    "reassignment that replaces another one, and removes no replica": (
+        "Kafka: keeps the old `removing` list, and so may lose replicas of its target. Quorate: drops that "
+        "list."
+    ),
+    "reassignment request that names a partition twice": (
+        "Kafka: writes a record for each entry, and both assume the old state. Quorate: INVALID_REQUEST for "
+        "the second entry. Replicas that only the second entry names are not added or kept."
+    ),
+    "reassignment that an election has completed": (
+        "Kafka: ends with the partition's next change or with automatic leader rebalancing, unless that "
+        "change removes the elected leader from the ISR. That can remove the only live replica. Quorate: ends "
+        "with the partition's next change, but not while the elected leader is away. Quorate changes some "
+        "partitions that Kafka does not, so the old replicas can be removed sooner."
+    ),
+    "reassignment whose remaining ISR members cannot lead": (
+        "Kafka: ends, which removes the live replicas and takes the partition offline. Quorate: waits until "
+        "one of them can lead."
+    ),
+}
+"""The differences in partition leadership that the manual only summarizes.
+
+One belongs in the manual instead if Quorate can lose messages by it, or leave a partition offline that Kafka serves.
+The last known replicas (`last_known_elr`) are an offline partition's candidates of last resort, normally its last leader.
+"""
 
 BOOKKEEPING: Final = {
     "order of the eligible leader replicas": (

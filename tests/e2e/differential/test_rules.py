@@ -10,7 +10,7 @@ from tests import ROOT
 from tests.controller.cluster_state import directory
 from tests.e2e.differential import outcomes
 from tests.e2e.differential.comparison import EXPIRY, Difference, Event
-from tests.e2e.differential.documented import BOOKKEEPING, RULES, rows_of
+from tests.e2e.differential.documented import BOOKKEEPING, RARE_CASES, RULES, rows_of
 from tests.e2e.differential.effects import Effect, effects_of
 from tests.e2e.differential.rules.rule import LISTS, Rules
 from tests.e2e.differential.side import Key
@@ -50,8 +50,15 @@ def after_fence(ours: PartitionRegistration, theirs: PartitionRegistration) -> D
     )
 
 
-def test_every_rule_has_its_row_in_the_manual_or_is_bookkeeping():
-    assert {rule.row for rule in RULES} - ROWS.keys() == BOOKKEEPING.keys()
+def test_every_rule_has_its_row_in_the_manual_or_one_entry_here():
+    assert sorted({rule.row for rule in RULES} - ROWS.keys()) == sorted([*RARE_CASES, *BOOKKEEPING])
+
+
+def test_the_manual_lists_every_case_in_which_only_kafka_has_a_leader():
+    rows = {rule.row for rule in RULES if Effect.ONLY_KAFKA_LEADS in rule.effects}
+
+    assert rows
+    assert rows - ROWS.keys() == set()
 
 
 def test_bookkeeping_excuses_no_other_leader_replica_set_or_response():
@@ -63,7 +70,7 @@ def test_bookkeeping_excuses_no_other_leader_replica_set_or_response():
 def test_every_effect_in_which_kafka_does_better_has_its_own_sentence_in_its_row():
     quoted = [(rule.row, sentence) for rule in RULES for sentence in rule.sentences.values()]
 
-    assert [(row, sentence) for row, sentence in quoted if sentence not in ROWS[row]] == []
+    assert [(row, sentence) for row, sentence in quoted if sentence not in (ROWS | RARE_CASES)[row]] == []
     assert len({sentence for _, sentence in quoted}) == len(quoted) > 0
 
 

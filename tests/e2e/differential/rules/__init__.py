@@ -1,1 +1,1 @@
-"""Recognizes the differences that docs/differences.md lists. `rule` defines a rule, and the other files hold them."""
+"""Recognizes the differences that `documented.py` accepts. `rule` defines a rule, and the other files hold them."""

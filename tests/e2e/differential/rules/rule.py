@@ -1,4 +1,4 @@
-"""A rule excuses certain effects in a certain situation, and names the row of the manual that describes them."""
+"""A rule excuses certain effects in a certain situation, and names the row or the entry that describes them."""
 
 from collections.abc import Callable, Mapping
 from typing import Final
