@@ -1,6 +1,6 @@
 """A Sphinx extension that expands the names in docs/python-api.md into their docstrings.
 
-In the repository, that page is a list of links to the source, each with a summary. On the site, autodoc replaces each item.
+In the repository, that page is a list of links with summaries. On the site, autodoc replaces each item.
 """
 
 import inspect

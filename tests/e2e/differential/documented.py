@@ -72,7 +72,7 @@ RARE_CASES: Final = {
 """The differences in partition leadership that the manual only summarizes.
 
 One belongs in the manual instead if Quorate can lose messages by it, or leave a partition offline that Kafka serves.
-The last known replicas (`last_known_elr`) are an offline partition's candidates of last resort, normally its last leader.
+The last known replicas (`last_known_elr`) are the candidates of last resort, normally the last leader.
 """
 
 BOOKKEEPING: Final = {
