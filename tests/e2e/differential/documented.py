@@ -30,10 +30,6 @@ RARE_CASES: Final = {
         "Kafka: stays in its list. Trying to elect it fails the whole operation, such as the unfencing of any "
         "broker. Quorate: leaves its list."
     ),
-    "heartbeat that reports a failed directory, and changes the broker's state": (
-        "Kafka: does both at once, and can elect the failed replica. Quorate: takes two heartbeats, and "
-        "removes the directory before it unfences. The broker leads one heartbeat later."
-    ),
     "leaderless partition whose replica gets an online directory": (
         "Kafka: that replica leads at a later election, such as when any broker is unfenced. Quorate: it "
         "leads at once."
