@@ -129,13 +129,9 @@ def uuid_from_text(text: str) -> uuid.UUID:
     Raises:
         ValueError: not 22 characters of url-safe base64.
     """
-    try:
-        raw = base64.b64decode(text + "==", altchars=b"-_", validate=True)
-    except ValueError:
-        raw = b""
-    if len(raw) != 16 or len(text) != 22:
+    if not is_uuid_text(text):
         raise ValueError(f"{text!r} is not an id: 22 characters of url-safe base64 are needed")
-    return uuid.UUID(bytes=raw)
+    return uuid.UUID(bytes=base64.urlsafe_b64decode(text + "=="))
 
 
 def is_uuid_text(text: str) -> bool:

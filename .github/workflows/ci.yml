@@ -26,7 +26,7 @@ jobs:
       image: python:3.15-trixie
       options: --init --privileged --shm-size=2g
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
@@ -38,8 +38,8 @@ jobs:
         with: {distribution: temurin, java-version: "25"}
       - uses: stCarolas/setup-maven@v5
         with: {maven-version: "3.10.3"}
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with: {go-version: "1.27", cache: false}
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with: {node-version: "26"}
       - run: .ci/run ${{ matrix.stage }}

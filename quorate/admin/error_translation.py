@@ -3,7 +3,6 @@ system errors get a remedy, and unknown exceptions are reported as bugs.
 """
 
 import errno
-import sys
 from typing import Final
 
 from quorate.metadata.command_errors import (
@@ -27,8 +26,6 @@ def as_explained(error: BaseException) -> ExplainedError:
             return _explain_os_error(error)
         case RuntimeError():
             return _explain_runtime_error(error)
-        case UnicodeEncodeError():
-            return _explain_encoding_error(error)
         case MemoryError():
             return Refused("The process is out of memory.", remedy=_MORE_MEMORY)
         case _:
@@ -75,16 +72,6 @@ def _explain_runtime_error(error: RuntimeError) -> ExplainedError:
         "No thread can be started.",
         why="this user or container has reached its limit of processes, or of memory",
         remedy=_MORE_PROCESSES,
-    )
-
-
-def _explain_encoding_error(error: UnicodeEncodeError) -> ExplainedError:
-    if error.encoding == "utf-8" or sys.getfilesystemencoding() == "utf-8":
-        return _bug(error)
-    return Refused(
-        "The locale's encoding lacks a character of a name or a text.",
-        why=str(error),
-        remedy="use a UTF-8 locale, or set PYTHONUTF8=1",
     )
 
 

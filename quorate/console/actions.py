@@ -157,7 +157,9 @@ def _reassignment(form: _Form, *, cancel: bool) -> Plan:
     replicas = tuple(
         parsing.broker_ids("replicas", form.text("replicas", r"\d[\d, ]*").replace(",", " ").split())
     )
-    verb = ["cancel"] if cancel else ["execute", *["--additional"] * bool(form.text("additional"))]
+    verb = ["cancel" if cancel else "execute"]
+    if not cancel and form.text("additional"):
+        verb.append("--additional")
     return Plan(
         ["partitions", "reassign", *verb, "--reassignment-json-file=/dev/stdin"],
         stdin=json.dumps(assignments_document({(form.topic, form.partition): replicas})),

@@ -65,7 +65,9 @@ class RestoreCommands:
         if not command.isprintable() or len(command) > _MAX_CHARACTERS or offset < 0:
             return {"restore": None, "restore_notes": []}
         if self._visited > _MAX_VISITED:
-            return {"restore": command if is_single else None, "restore_notes": [_UNCHECKED] * is_single}
+            if is_single:
+                return {"restore": command, "restore_notes": [_UNCHECKED]}
+            return {"restore": None, "restore_notes": []}
         if is_single:
             plan = self._plan(change, self._before_batch(last), selection, self._single(last))
         else:

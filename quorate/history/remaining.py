@@ -131,10 +131,11 @@ class Remaining:
 
     def _acl(self, acl: Acl, *, is_added: bool) -> Repair:
         is_of_topic = (acl.resource_type, acl.pattern_type) == (Resource.TOPIC, Pattern.LITERAL)
+        removal = ["--remove-added-acls"] if is_added else []
         return (
             (self._another_topic(acl.resource_name) if is_of_topic else None)
             or self._changed_again(acl, None)
-            or self._restore("--all", "--only", "acls", *["--remove-added-acls"] * is_added)
+            or self._restore("--all", "--only", "acls", *removal)
         )
 
     def _feature(self, name: str) -> Repair:

@@ -19,7 +19,7 @@ Writes: `disputed_epoch`, `elections_lost`, `handed_over`, `handover`, `high_wat
 
 from typing import Final
 
-from quorate.metadata.errors import ErrorCode, LogReverted, check
+from quorate.metadata.errors import ErrorCode, InvariantViolated, LogReverted, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.raft.core import replication, resignation
 from quorate.raft.core.effects import Peer
@@ -282,9 +282,8 @@ def on_vote_response(
     core: CoreState, peer: Peer, request: VoteRequest, response: Response, now_ms: int
 ) -> None:
     """Counts a vote or a pre-vote, but only for the epoch and the role that asked for it."""
-    check(isinstance(response, VoteResponse), "a Vote got a response of another type")
     if not isinstance(response, VoteResponse):
-        return
+        raise InvariantViolated("a Vote got a response of another type")
     role = core.role
     if (
         isinstance(role, Prospective)

@@ -21,7 +21,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.errors import ErrorCode, InvariantViolated, check
+from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.core import elections, joining, replication, snapshots
@@ -150,9 +150,8 @@ def on_fetch_response(
     core: CoreState, peer: Peer, request: FetchRequest, response: Response, now_ms: int
 ) -> None:
     """Drops a response that is stale or an error. Otherwise it truncates, begins to fetch a snapshot, or appends."""
-    check(isinstance(response, FetchResponse), "a Fetch got a response of another type")
     if not isinstance(response, FetchResponse):
-        return
+        raise InvariantViolated("a Fetch got a response of another type")
     if recovery_ids.is_from_another_log(core, response):
         recovery_ids.on_other_log(core, peer, response, now_ms)
         return

@@ -333,17 +333,28 @@ class SegmentedLog:
         tail_start = self._tail.start
         if tail_start is not None and start >= tail_start:
             return self._tail.read(start, end, max_bytes, max_batches)
-        older, unread = self._older, start
+        return self._read_older(start, end, max_bytes, max_batches)
+
+    def _read_older(self, start: Offset, end: Offset, max_bytes: int, max_batches: int) -> list[RecordBatch]:
+        """Reads batches from before the tail: from `_older` as far as it has them, and the rest from the files.
+
+        `_older` always holds consecutive batches that equal those in the files. So a read that neither begins in it
+        nor continues it starts it anew, and whatever removes batches from the log removes them there too.
+        """
+        older = self._older
         if older and older.batches[0].base_offset <= start < older.batches[-1].end_offset:
-            batches, unread = older.read(start, end, max_bytes, max_batches), older.batches[-1].end_offset
-            is_full = len(batches) in (0, max_batches) or batches[-1].end_offset < unread
-            if is_full or unread >= min(end, self._history.end_offset):
-                return batches
-        elif older and start != older.batches[-1].end_offset:
-            older.clear()
+            first_uncached = older.batches[-1].end_offset
+            cached = older.read(start, end, max_bytes, max_batches)
+            is_full = len(cached) in (0, max_batches) or cached[-1].end_offset < first_uncached
+            if is_full or first_uncached >= min(end, self._history.end_offset):
+                return cached
+        else:
+            first_uncached = start
+            if older and start != older.batches[-1].end_offset:
+                older.clear()
         with self._failing("Reading the log", self._directory):
-            added = self._read_files(unread, end, max_bytes, max_batches)
-        if unread == start and not added:
+            added = self._read_files(first_uncached, end, max_bytes, max_batches)
+        if first_uncached == start and not added:
             return []
         for batch in added:
             older.append(batch)

@@ -56,8 +56,10 @@ async def _move(session: Session, target_id: int, deadline: float, report: Calla
         except (NotYet, TimedOut, NoResponse) as error:
             if trio.current_time() >= deadline:
                 raise
-            if reported != (reported := " ".join((error.why or error.what).split()).rstrip(".")):
-                report(f"Waiting: {reported}.")
+            reason = " ".join((error.why or error.what).split()).rstrip(".")
+            if reason != reported:
+                report(f"Waiting: {reason}.")
+                reported = reason
         await trio.sleep(POLL_S)
     raise _failed(target_id, "it has locked them out since its last restart")
 

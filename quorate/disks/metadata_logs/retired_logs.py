@@ -105,5 +105,7 @@ def set_aside_retired(directory: Path) -> Path | None:
         if retirement(directory) is None:
             return None
         names = [name for name in _FILES.names(directory) if set_aside.is_node_file(name)]
-        last = [META_PROPERTIES] * (META_PROPERTIES in names) + [LOCK] * is_dir(directory / LOCK)
+        last = [META_PROPERTIES] if META_PROPERTIES in names else []
+        if is_dir(directory / LOCK):
+            last.append(LOCK)
         return set_aside.move_aside(_FILES, directory, [name for name in names if name not in last], last)

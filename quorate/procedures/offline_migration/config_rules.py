@@ -74,7 +74,7 @@ def converted_configs(
         for key in [key for key in converted if becomes_static(name, key)]:
             del converted[key]
             issues.warn(category, path, "config-to-file", f"{key} moves into the brokers' new files", "")
-        if target is Target.KAFKA_4_4 and JMX_REPORTER not in converted.get("metric.reporters", JMX_REPORTER):
+        if target.is_kafka_4 and JMX_REPORTER not in converted.get("metric.reporters", JMX_REPORTER):
             converted["metric.reporters"] = ",".join(
                 filter(None, (converted["metric.reporters"].strip(), JMX_REPORTER))
             )
@@ -100,7 +100,7 @@ def block_tiered_storage(issues: FindingCollector, where: str, who: str, key: st
 def _is_dropped(kind: int, key: str, prefix: str, target: Target) -> bool:
     """Returns whether the target release drops a key. Unknown broker keys stay, because a plugin may use them."""
     if key in [prefix + removed for removed in _REMOVED_IN_4]:
-        return target is Target.KAFKA_4_4
+        return target.is_kafka_4
     if kind == TOPIC:
         return key == _FORMAT or key not in _RELEASES[target].topic_keys
     return key == prefix + _FORMAT or key.startswith(_OF_ZOOKEEPER)

@@ -35,6 +35,11 @@ class Target(enum.StrEnum):
     KAFKA_4_4 = "4.4"
     KAFKA_3_9 = "3.9"
 
+    @property
+    def is_kafka_4(self) -> bool:
+        """Whether it is Kafka 4.0 or newer."""
+        return int(self.partition(".")[0]) >= 4
+
 
 class ControllersOf(enum.StrEnum):
     """Whether the migrated cluster uses Quorate controllers or Kafka controllers."""

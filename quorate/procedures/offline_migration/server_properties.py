@@ -192,7 +192,7 @@ def listener_protocols(protocol_map: str | None) -> dict[str, str]:
 
 
 def is_accepted(name: str, value: str, target: Target) -> bool:
-    return _rejection(name, value, target is not Target.KAFKA_3_9) is None
+    return _rejection(name, value, target.is_kafka_4) is None
 
 
 def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Finding]:
@@ -276,7 +276,7 @@ class _Draft:
 
 def _draft(path: str, old: OldConfig, target: Target, choices: Choices) -> _Draft:
     values = known(old.values)
-    draft = _Draft(path, old.file, values, target is not Target.KAFKA_3_9, choices, known(old.file))
+    draft = _Draft(path, old.file, values, target.is_kafka_4, choices, known(old.file))
     for key in old.ignored:
         draft.remove(key, "the broker's Kafka release ignored it")
     for key, value in values.items():

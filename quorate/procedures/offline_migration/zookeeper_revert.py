@@ -37,7 +37,7 @@ from quorate.procedures.offline_migration.claims import (
     claim_in,
 )
 from quorate.procedures.offline_migration.config_rules import converted_configs
-from quorate.procedures.offline_migration.formats import Manifest, Target
+from quorate.procedures.offline_migration.formats import Manifest
 from quorate.procedures.offline_migration.revert_checks import (
     Disks,
     OwnDisks,
@@ -445,7 +445,7 @@ def _check_group_offsets(image: MetadataImage, request: RollbackRequest, issues:
     A single unknown record makes a broker lose all groups of that partition.
     """
     offered = (broker.features.get(METADATA_VERSION) for broker in image.cluster.brokers.values())
-    ran_4 = request.manifest.target is Target.KAFKA_4_4 or any(
+    ran_4 = request.manifest.target.is_kafka_4 or any(
         levels is not None and levels.max_supported_version > _LAST_LEVEL_OF_3 for levels in offered
     )
     needed = _READS_OFFSETS_OF_4 if ran_4 else _READS_OFFSETS_OF_3

@@ -283,7 +283,8 @@ def _recover_controller(
     report = controller_report(choice, beginning, wall_ms())
     printer.warn(beginning.warnings())
     if order.dry_run:
-        printer.warn([f"the recovery will be refused: {_UNCOMPARED}"] * is_uncompared)
+        if is_uncompared:
+            printer.warn([f"the recovery will be refused: {_UNCOMPARED}"])
         printer.show({**controller_document(choice, beginning, voter, None), "next_steps": []}, *report)
         return
     voter = recovered_controller.checked_voter(voter, beginning, order.into)

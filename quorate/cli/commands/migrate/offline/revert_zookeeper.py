@@ -171,7 +171,8 @@ def _lines(rollback: RevertPlan, waits_for: Sequence[int], dry_run: bool) -> Ite
         yield "The conversion has no claim in ZooKeeper: nothing is left to do there."
     elif dry_run:
         yield f"Would release /controller{'' if rollback.fence is None else f' after {writes} to ZooKeeper'}."
-        yield from [f"It would wait for {others}, which `revert` compares on their hosts."] * bool(waits_for)
+        if waits_for:
+            yield f"It would wait for {others}, which `revert` compares on their hosts."
         yield "Nothing was changed. Next: run it without --dry-run."
         return
     elif waits_for:
