@@ -33,6 +33,7 @@ from quorate.server.bootstrap_check import identify
 from quorate.server.node_certificates import NodeCertificates
 from quorate.server.service_manager import check_writable, notify_started
 from quorate.server.startup import bound_sockets
+lazy from quorate.server.metrics.serving import serve_metrics
 
 _RETRY_S: Final = 0.25
 _WAITING: Final = "waiting for the controllers to report their cluster id"
@@ -104,8 +105,6 @@ async def _wait_for_cluster_id(
     load_custom_authorizer(config)  # a wrong class must fail before the start is reported
     async with bound_sockets(config) as (_, metrics), trio.open_nursery() as nursery:
         if metrics is not None:
-            from quorate.server.metrics.serving import serve_metrics  # slow, so only for a node with metrics
-
             await nursery.start(
                 partial(
                     serve_metrics,

@@ -55,6 +55,7 @@ from quorate.server.startup import (
     restart_after_recovery,
     stop_listeners,
 )
+lazy from quorate.server.metrics.serving import serve_metrics
 
 _log = structlog.get_logger("broker")
 
@@ -204,8 +205,6 @@ class _Broker:
         nursery.start_soon(self._lifecycle.run)
         supervise(nursery, "collecting garbage", freeze_as_image_changes, self._machine.complete_image)
         if self._metrics is not None:
-            from quorate.server.metrics.serving import serve_metrics  # slow, so only for a node with metrics
-
             await nursery.start(
                 partial(
                     serve_metrics,

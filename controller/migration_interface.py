@@ -22,6 +22,7 @@ from quorate.network.call import Call
 from quorate.network.security.settings import TlsSettings
 from quorate.server.metrics.families import Sample
 from quorate.server.node_certificates import NodeCertificates
+lazy from quorate.controller.migration.attachment import ZooKeeperMigration
 
 OpenSession = Callable[[], AbstractAsyncContextManager[Any]]
 """Opens a ZooKeeper session for a `with` block. The controller only passes it on to the migration."""
@@ -78,6 +79,4 @@ def load_migration(config: ControllerConfig) -> Migration | None:
     """Imports the migration and the ZooKeeper client if the configuration enables the migration."""
     if not config.migration_enabled:
         return None
-    from quorate.controller.migration.attachment import ZooKeeperMigration
-
     return ZooKeeperMigration(config)

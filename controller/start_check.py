@@ -27,6 +27,7 @@ from quorate.server.access.hook import AuthorizerHook
 from quorate.server.authorizer_loading import load_custom_authorizer
 from quorate.server.node_certificates import NodeCertificates
 from quorate.server.service_manager import check_writable
+lazy from quorate.controller.jmx.rule_file import read_rule_file
 
 if TYPE_CHECKING:
     from quorate.controller.jmx.rule_file import RuleFile
@@ -130,8 +131,6 @@ def check_start(config: ControllerConfig) -> StartCheck:
 def _load_jmx_rules(config: ControllerConfig) -> tuple[RuleFile | None, list[str]]:
     if config.jmx_rule_file is None:
         return None, []
-    from quorate.controller.jmx.rule_file import read_rule_file  # only this setting needs YAML
-
     rules = read_rule_file(config.jmx_rule_file)
     if config.metrics_listener is None:
         return None, [*rules.warnings, f"{JMX_RULES_KEY} has no effect without quorate.metrics.listener"]

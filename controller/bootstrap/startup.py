@@ -32,6 +32,7 @@ from quorate.raft.log.initial_voters import own_entry
 from quorate.server.node_certificates import NodeCertificates
 from quorate.server.service_manager import check_writable, notify_started
 from quorate.server.startup import BoundListener, BoundMetrics, make_listeners, stop_listeners
+lazy from quorate.server.metrics.serving import serve_metrics
 
 _FIRST_PAUSE_S: Final = 0.05
 _PAUSE_GROWTH: Final = 1.2
@@ -170,8 +171,6 @@ async def _serving(
             for listener, ports in zip(listeners, bound, strict=True):
                 await nursery.start(listener.serve, duplicate(ports.sources))
             if metrics is not None:
-                from quorate.server.metrics.serving import serve_metrics  # a slow import
-
                 serve = partial(
                     serve_metrics,
                     image=lambda: None,

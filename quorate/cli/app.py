@@ -14,6 +14,7 @@ from quorate.cli.terminal.lazy import Entry, lazy_group
 from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.cli.terminal.tokens import Unparsable, UsageError
 from quorate.metadata.command_errors import Refused
+lazy from quorate.cli.terminal.explain import translate
 
 
 def _group(name: str, summary: str) -> Entry:
@@ -108,8 +109,6 @@ def run(args: Sequence[str]) -> int:
         code = root().main(args=list(args), prog_name="quorate", standalone_mode=False)
     except (Unparsable, UsageError) as error:
         if wants_json(args):
-            from quorate.cli.terminal.explain import translate  # only a failure needs it
-
             Printer(OutputFormat.JSON).show({"error": translate(error).document()})
         raise
     except (OSError, UnicodeError) as error:

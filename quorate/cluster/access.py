@@ -16,6 +16,11 @@ from quorate.network.addresses import Address
 from quorate.network.cluster_client import ClusterClient
 from quorate.network.connection import ClientSecurity, Plaintext
 from quorate.network.sides import Side, Sides
+lazy from quorate.metadata.records.mechanism_names import GSSAPI
+lazy from quorate.network.security.client_authentication import ClientAuthenticator
+lazy from quorate.network.security.kerberos.quorum_port import client_account
+lazy from quorate.network.security.oauth import oauth_account
+lazy from quorate.network.security.tls import make_context, read_stores
 
 if TYPE_CHECKING:
     from quorate.metadata.image.image import MetadataImage
@@ -45,22 +50,12 @@ class ClientSettings:
         """
         if self.security is None:
             return Plaintext()
-        # Imports TLS and SCRAM only where they are used.
-        from quorate.metadata.records.mechanism_names import GSSAPI
-        from quorate.network.security.client_authentication import ClientAuthenticator
-
         account = None
         if self.security.sasl is not None and self.security.sasl.mechanism == GSSAPI:
-            from quorate.network.security.kerberos.quorum_port import client_account
-
             account = client_account(self.security.sasl)
         elif self.security.sasl is not None and self.security.sasl.oauth is not None:
-            from quorate.network.security.oauth import oauth_account
-
             account = oauth_account(self.security.sasl.oauth, self.security.sasl.issuer_tls)
             if (issuer_tls := self.security.sasl.issuer_tls) and issuer_tls.identity:
-                from quorate.network.security.tls import make_context, read_stores
-
                 make_context(
                     issuer_tls, read_stores(issuer_tls), serves=False
                 )  # fails before the first request

@@ -28,6 +28,7 @@ from quorate.server.config import providers as config_providers
 from quorate.server.config.files import read
 from quorate.server.config.settings import RawSettings, Reader, Setting, at_least
 from quorate.server.config.unused_keys import check_unknown, check_unsupported, security_keys
+lazy from quorate.network.security.tls import with_current_passwords
 
 _MAX_TIMEOUT_MS: Final = 3_600_000
 
@@ -150,9 +151,6 @@ def client_settings_from(
     )
     read_passwords = config_providers.store_password_reader(unresolved_settings, raw, os.environ)
     if security.tls is not None and read_passwords is not None:
-        # Imports TLS only where it is used.
-        from quorate.network.security.tls import with_current_passwords
-
         security = attrs.evolve(security, tls=with_current_passwords(security.tls, read_passwords))
     return ClientSettings(
         servers=reader.values.get("bootstrap.servers") or reader.values.get("bootstrap.controllers") or None,

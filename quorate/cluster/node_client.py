@@ -22,6 +22,7 @@ from quorate.network.connection import (
     connect,
 )
 from quorate.network.sides import Sides
+lazy from quorate.metadata.protocol.ensemble import ForwardRequest
 
 CLIENT_ID: Final = COMMAND_CLIENT_ID
 PROBE_MS: Final = 3_000
@@ -82,8 +83,6 @@ async def call_node(address: Address, request: Any, options: RequestOptions) -> 
 
 def is_zookeeper_server(versions: ApiVersionsResponse) -> bool:
     """Returns whether a node is a running ZooKeeper ensemble member. Only those support the Forward request."""
-    from quorate.metadata.protocol.ensemble import ForwardRequest  # most commands never ask
-
     return any(api.api_key == ForwardRequest.api_key for api in versions.api_keys)
 
 

@@ -6,12 +6,11 @@ import logging
 import os
 import pathlib
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.library.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from quorate.server.config.settings import RawSettings
+lazy from quorate.server.config.files import read
+lazy from quorate.server.config.settings import RawSettings
 
 type Config = Mapping[str, str | int | bool | os.PathLike[str]] | str | os.PathLike[str]
 """The keys of `--command-config`, or the path of such a file."""
@@ -21,10 +20,6 @@ log: Final = logging.getLogger("quorate")
 
 def raw_settings(config: object) -> RawSettings:
     """Converts a `config` mapping or file into raw settings. Raises `InvalidSettings` if the file cannot be read."""
-    # Kafka's definitions of configs take long to import, and most programs pass no config.
-    from quorate.server.config.files import read
-    from quorate.server.config.settings import RawSettings
-
     if isinstance(config, Mapping):
         return RawSettings.of({key: _text(key, value) for key, value in config.items()}, file="config")
     if isinstance(config, str | os.PathLike):

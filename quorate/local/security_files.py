@@ -22,6 +22,9 @@ import attrs
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.server.config.files import read_properties
+lazy from quorate.admin.text.scram_text import salt_and_hash, scram_text
+lazy from quorate.controller.handlers.credentials import scram_record
+lazy from quorate.local.certificates import issue
 
 FOLDER: Final = "security"
 PROTOCOL: Final = "SASL_SSL"
@@ -61,11 +64,6 @@ class SecurityFiles:
 
     def create(self) -> list[UserScramCredentialRecord]:
         """Writes certificates and passwords. Returns the credentials that the controllers are formatted with."""
-        # Clusters without security need none of these imports.
-        from quorate.admin.text.scram_text import salt_and_hash, scram_text
-        from quorate.controller.handlers.credentials import scram_record
-        from quorate.local.certificates import issue
-
         self.directory.mkdir(mode=0o700)
         authority, node = issue()
         self.authority.write_text(authority)

@@ -10,6 +10,8 @@ from quorate.metadata.protocol.leader_move import MAX_VALID_MS, MoveLeaderReques
 from quorate.sim.node import SimNode
 from quorate.sim.options import WorldOptions
 from quorate.sim.simulation import Simulation
+lazy from quorate.controller.leader_move import move_leader
+lazy from quorate.sim.controllers import SimController, controller_config
 
 
 def with_leader_moves(options: WorldOptions, seed: int) -> WorldOptions:
@@ -54,10 +56,6 @@ def _serve(node: SimNode, move: MoveLeaderRequest, follows_kafka: bool) -> None:
         valid_ms = move.expires_ms - node.replica.wall_ms()
         node.replica.move_leader(Epoch(move.leader_epoch), NodeId(move.target_id), valid_ms)
         return
-    # A bare quorum does without the controller, which is slow to import.
-    from quorate.controller.leader_move import move_leader
-    from quorate.sim.controllers import SimController, controller_config
-
     assert isinstance(node.machine, SimController)
     config = controller_config(node.id, node.options)
     try:

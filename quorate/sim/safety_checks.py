@@ -22,6 +22,7 @@ from quorate.sim.machine import Digest, Machine
 from quorate.sim.members import Members, Voters, majority_of, may_lead, voters_on
 from quorate.sim.network import Network
 from quorate.sim.node import SimNode
+lazy from quorate.server.kafka_brokers.fetch import in_kafka_format
 
 
 def _are_equal(batch: RecordBatch, other: RecordBatch) -> bool:
@@ -33,8 +34,6 @@ def _are_equal(batch: RecordBatch, other: RecordBatch) -> bool:
         return True
     if batch.wraps_kafka_batch == other.wraps_kafka_batch:
         return False
-    from quorate.server.kafka_brokers.fetch import in_kafka_format  # its schemas load slowly
-
     return in_kafka_format(batch) == in_kafka_format(other)
 
 

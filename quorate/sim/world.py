@@ -11,7 +11,7 @@ import itertools
 import random
 from collections import Counter
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
@@ -42,13 +42,19 @@ from quorate.sim.schedule import Schedule
 from quorate.sim.simulation import Simulation
 from quorate.sim.trace import Trace
 from quorate.sim.voter_changes import VoterChanges
-
-if TYPE_CHECKING:
-    from quorate.sim.availability import AvailabilityPhase
-    from quorate.sim.controllers import SimController
-    from quorate.sim.ensemble.ensemble import Ensemble
-    from quorate.sim.failover.scenario import FailoverScenario
-    from quorate.sim.sessions import Sessions
+lazy from quorate.controller.engine.events import BootstrapRead
+lazy from quorate.sim.availability import AvailabilityPhase
+lazy from quorate.sim.brokers import SimBroker
+lazy from quorate.sim.controllers import SimController, controller_config
+lazy from quorate.sim.ensemble.ensemble import Ensemble
+lazy from quorate.sim.failover.hosts import ProbingController
+lazy from quorate.sim.failover.scenario import FailoverScenario
+lazy from quorate.sim.liveness import LivenessPhase, check_end
+lazy from quorate.sim.mixed.controllers import KafkaController, MixedController
+lazy from quorate.sim.mixed.network import MixedNetwork
+lazy from quorate.sim.payloads import EnvelopePayloads
+lazy from quorate.sim.sessions import Sessions
+lazy from quorate.sim.wires import RpcConnections
 
 FIRST_SPARE: Final = 150
 FIRST_BROKER: Final = 200
@@ -143,8 +149,6 @@ class World(Simulation):
         return [ReplicaKey(key.id) if self.options.is_static else key for key in self.first_voters]
 
     def _availability_phase(self) -> AvailabilityPhase:
-        from quorate.sim.availability import AvailabilityPhase
-
         return AvailabilityPhase(self)
 
     def _begin(self) -> None:
@@ -180,10 +184,6 @@ class World(Simulation):
 
     def _whole_cluster(self) -> Sessions:
         """Builds the image checks, connections and clients of a whole cluster."""
-        from quorate.sim.payloads import EnvelopePayloads
-        from quorate.sim.sessions import Sessions
-        from quorate.sim.wires import RpcConnections
-
         self.safety_checks.images = self.images = ImageInvariants(
             self.marks, brokers_are_well=self.options.brokers_are_well
         )
@@ -203,13 +203,9 @@ class World(Simulation):
         return sessions
 
     def _ensemble(self) -> Ensemble:
-        from quorate.sim.ensemble.ensemble import Ensemble
-
         return Ensemble(self.options, self.network, self.schedule, self.marks, self._fork_rng())
 
     def _failover(self) -> FailoverScenario:
-        from quorate.sim.failover.scenario import FailoverScenario
-
         return FailoverScenario(self)
 
     def _fork_rng(self) -> random.Random:
@@ -285,10 +281,6 @@ class World(Simulation):
             return self.ensemble.member(node)
         if not self.options.is_whole:
             return Machine(self.values)
-        from quorate.controller.engine.events import BootstrapRead
-        from quorate.sim.brokers import SimBroker
-        from quorate.sim.controllers import controller_config
-
         if node.is_broker:
             return SimBroker(node, self.options, self.images, self.payloads, self.rpcs, self._fork_rng())
         config = controller_config(node.id, self.options)
@@ -411,8 +403,6 @@ class World(Simulation):
         )
 
     def _check_liveness(self) -> int:
-        from quorate.sim.liveness import LivenessPhase, check_end
-
         self.nemesis.heal()
         if self._availability is not None:
             self._availability.run()
@@ -495,16 +485,10 @@ class World(Simulation):
 def _network_class(options: WorldOptions) -> type[Network]:
     if not options.is_mixed:
         return Network
-    from quorate.sim.mixed.network import MixedNetwork
-
     return MixedNetwork
 
 
 def _controller_class(node: SimNode) -> type[SimController]:
-    from quorate.sim.controllers import SimController
-    from quorate.sim.failover.hosts import ProbingController
-    from quorate.sim.mixed.controllers import KafkaController, MixedController
-
     if node.options.has_early_fencing:
         return ProbingController
     if node.is_kafka:

@@ -33,9 +33,18 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ErrorKind, ExplainedError
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker
+lazy from quorate.admin.client.logged_cluster import LoggedCluster
+lazy from quorate.admin.client.logged_values import (
+    logged_brokers,
+    logged_min_isr,
+    logged_moves,
+    logged_pages,
+    logged_topics,
+)
+lazy from quorate.admin.client.node_state import listed_registrations, probe_brokers
+lazy from quorate.admin.client.quorum_view import quorum_view
 
 if TYPE_CHECKING:  # these imports are slow, and most commands do not need them
-    from quorate.admin.client.logged_cluster import LoggedCluster
     from quorate.admin.client.node_state import BrokerProbe
     from quorate.admin.client.quorum_health import QuorumView
     from quorate.metadata.image.image import MetadataImage
@@ -109,8 +118,6 @@ class ClusterReader:
 
     async def quorum(self) -> QuorumView:
         """Returns the voters and observers. Raises as `quorum_view`."""
-        from quorate.admin.client.quorum_view import quorum_view
-
         if self._seen.quorum is None:
             self._seen.quorum = await quorum_view(self.session)
         return self._seen.quorum
@@ -141,8 +148,6 @@ class ClusterReader:
         A restarted broker responds only after its previous process has left the ISRs. So the other order could count
         the replicas of a dead process.
         """
-        from quorate.admin.client.node_state import listed_registrations, probe_brokers
-
         registrations = listed_registrations(await self.brokers())
         probes = await probe_brokers(self.session, registrations, registrations if ids is None else ids)
         if ids is None:
@@ -187,8 +192,6 @@ class ClusterReader:
             )
         if not await self._reads_log():
             return await self._described_topics(names, session.read if may_lag else session.write)
-        from quorate.admin.client.logged_values import logged_topics
-
         return logged_topics(await self.image(), names)
 
     async def partitions(self, names: Iterable[str] | None = None) -> dict[tuple[str, int], Partition]:
@@ -203,8 +206,6 @@ class ClusterReader:
         """Passes the wanted topics to `visit` in pages, in the order of their names. It needs no active controller."""
         if not await self._reads_log():
             return await self._scan_nodes(visit, selection, is_wanted)
-        from quorate.admin.client.logged_values import logged_pages
-
         for page in logged_pages(await self.image(), selection, is_wanted):
             await visit(page)
         return None
@@ -213,8 +214,6 @@ class ClusterReader:
         """Returns the partitions that are being reassigned, or those in `ongoing`. It omits hidden topics."""
         if not await self._reads_log():
             return await self._described_moves(await self.reassignments() if ongoing is None else ongoing)
-        from quorate.admin.client.logged_values import logged_moves
-
         return {
             key: move for key, move in logged_moves(await self.image()) if ongoing is None or key in ongoing
         }
@@ -236,8 +235,6 @@ class ClusterReader:
     async def min_isr(self, topics: Collection[str]) -> MinIsr:
         """Returns the min.insync.replicas of these topics under each broker, as far as the principal may read it."""
         if await self._reads_log():
-            from quorate.admin.client.logged_values import logged_min_isr
-
             image = await self.image()
             settings = {topic: logged_min_isr(image, topic) for topic in topics}
         else:
@@ -269,8 +266,6 @@ class ClusterReader:
             NoSource: the leader rejects the request, or has records that this release cannot read.
             NoResponse: the leader does not respond.
         """
-        from quorate.admin.client.logged_cluster import LoggedCluster
-
         self._log = self._log or LoggedCluster(self.session)
         try:
             return await self._log.image()
@@ -292,8 +287,6 @@ class ClusterReader:
 
     async def _logged_brokers(self) -> BrokerList:
         """Returns the brokers in the log. Those that a broker lists too keep only the client's listener."""
-        from quorate.admin.client.logged_values import logged_brokers
-
         image = await self.image()
         if not self.has_topic_apis:
             return logged_brokers(image, await logged_addresses(self.session, image))

@@ -21,6 +21,9 @@ from quorate.network.security.oauth_settings import TOKEN_URL
 from quorate.network.security.settings import KERBEROS_SERVICE, KEY_ALIAS, SaslClientSettings, TlsSettings
 from quorate.server.config import jaas_file, providers
 from quorate.server.config.settings import InvalidSettings, RawSettings, Reader, SettingProblem, Text
+lazy from quorate.network.security.kerberos.library import cached_principal
+lazy from quorate.network.security.kerberos.selection import kafka_realm
+lazy from quorate.network.security.tls import TlsConfigError, kafka_key, read_stores
 
 KEY_FORM: Final = re.compile(r"[a-z]+(\.[\w-]+)+")
 """The form of a real key. A line that begins differently may be the continuation of a secret."""
@@ -201,8 +204,6 @@ def _session_principal(entry: jaas.LoginEntry, key: str, origin: str) -> dict[st
     is_named = entry.principal or "ticketCache" in entry.options
     if entry.module != jaas.KERBEROS or is_named or "KRB5CCNAME" not in os.environ:
         return {}
-    from quorate.network.security.kerberos.library import cached_principal
-
     if (principal := cached_principal(None, None)) is None:
         why = (
             "KRB5CCNAME has no ticket, so the user is unknown. Run kinit, or add principal to the JAAS entry."
@@ -219,8 +220,6 @@ def _variable_warnings(reader: Reader) -> Iterator[str]:
 
 def _kafka_keys(examined: Examined, warnings: list[str]) -> Iterator[tuple[str, str]]:
     """For each keystore with several keys, yields the alias setting that selects the key that Kafka would present."""
-    from quorate.network.security.tls import TlsConfigError, kafka_key, read_stores  # a profile needs no TLS
-
     for prefix, tls in examined.tls.items():
         if tls is None or tls.identity is None or tls.identity.alias:
             continue
@@ -241,8 +240,6 @@ def _kafka_keys(examined: Examined, warnings: list[str]) -> Iterator[tuple[str, 
 def _kafka_realm(examined: Examined) -> Iterator[tuple[str, str]]:
     """Yields the setting that names the servers' realm, if Kafka takes it from [domain_realm]."""
     if examined.sasl is not None and (principal := examined.sasl.server_principal):
-        from quorate.network.security.kerberos.selection import kafka_realm
-
         realms = {kafka_realm(principal, server.host) for server in examined.servers}
         if len(realms) == 1 and None not in realms:
             yield next(iter(examined.tls), "") + KERBEROS_SERVICE, f"{principal}@{realms.pop()}"

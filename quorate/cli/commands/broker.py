@@ -8,6 +8,7 @@ from quorate.server.config.files import read
 from quorate.server.config.settings import RawSettings
 from quorate.server.logs import configure_logs
 from quorate.zookeeper_mode.settings import is_zookeeper_mode
+lazy from quorate.zookeeper_mode.node import run_zookeeper_node
 
 app = command_group("Run a broker.")
 
@@ -34,9 +35,6 @@ def start(config: ConfigArgument, stop_at_eof: StopAtEof = False) -> None:
 
 
 def _start_in_zookeeper_mode(raw: RawSettings, stop_at_eof: bool) -> None:
-    # Imports the controller's code and kazoo.
-    from quorate.zookeeper_mode.node import run_zookeeper_node
-
     node = load_in_zookeeper_mode(raw)
     configure_logs(node.broker)
     serve(lambda stop: run_zookeeper_node(node, stop=stop), stop_at_eof=stop_at_eof)

@@ -38,6 +38,7 @@ from quorate.metadata.records.features import parse_supported_release
 from quorate.network.background import background_tasks
 from quorate.network.ports import HeldPorts
 from quorate.server.process import stop_signals
+lazy from quorate.local.in_process import running_in_process
 
 app = App(rich_markup_mode=None, add_completion=False)
 
@@ -163,10 +164,6 @@ def _reject_quorum_options(
 def _starter(*, in_process: bool) -> Callable[[ClusterFiles], AbstractAsyncContextManager[Cluster[Any]]]:
     if not in_process:
         return running
-    from quorate.local.in_process import (
-        running_in_process,  # imports both roles' code
-    )
-
     return running_in_process
 
 

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Annotated
 
 import typer
+lazy import trio
 
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.alias_group import AliasGroup
@@ -16,6 +17,12 @@ from quorate.cli.terminal.output import Printer, say
 from quorate.cli.terminal.page_options import NoBrowserOption, PortOption
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.path_checks import exists
+lazy from quorate.cli.terminal.show_page import show
+lazy from quorate.lab.lessons.menu import lessons
+lazy from quorate.lab.page.scenario_file import load_scenario
+lazy from quorate.lab.page.site import as_usage_error, exported_pages, lab_site
+lazy from quorate.lab.replay import find_step, version_notice
+lazy from quorate.lab.state import from_text
 
 app = App(cls=AliasGroup, rich_markup_mode=None, add_completion=False)
 
@@ -44,15 +51,6 @@ def lab(
     if context.invoked_subcommand is not None:
         context.default_map = {"export": {"scenario": scenario}}
         return
-    import trio
-
-    from quorate.cli.terminal.show_page import show
-    from quorate.lab.lessons.menu import lessons
-    from quorate.lab.page.scenario_file import load_scenario
-    from quorate.lab.page.site import as_usage_error, lab_site
-    from quorate.lab.replay import find_step, version_notice
-    from quorate.lab.state import from_text
-
     menu, fragment = lessons(), ""
     if scenario is not None:
         custom_lesson = load_scenario(scenario)
@@ -77,10 +75,6 @@ def export(
     scenario: ScenarioOption = None,
 ) -> None:
     """Writes all lessons, or a scenario, as static pages."""
-    from quorate.lab.lessons.menu import lessons
-    from quorate.lab.page.scenario_file import load_scenario
-    from quorate.lab.page.site import exported_pages
-
     menu = lessons() if scenario is None else (load_scenario(scenario),)
     files = []
     try:

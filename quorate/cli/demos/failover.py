@@ -38,6 +38,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
 from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.ports import HeldPorts
+lazy from quorate.cli.demos.swap import swap_demo
 
 app = App(rich_markup_mode=None, add_completion=False)
 
@@ -63,8 +64,6 @@ def demo(
     Needs no setup. All processes and files are removed at the end, also after Ctrl-C.
     """
     if kafka is not None:
-        from quorate.cli.demos.swap import swap_demo  # the plain demo needs none of its imports
-
         swap_demo(kafka)
         return
     with scratch_directory("quorate-demo-") as directory, HeldPorts() as ports:

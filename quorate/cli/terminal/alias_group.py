@@ -25,6 +25,9 @@ from quorate.cli.terminal.tokens import (
     option_arities,
     tokenize,
 )
+lazy from quorate.cli.terminal import name_completion
+lazy from quorate.cli.terminal.node_files import start_remedy
+lazy from quorate.cli.terminal.suggestions import stray_argument_error, task_advice
 
 _VERB_SYNONYMS: Final = (
     ("list", "ls", "get"),
@@ -142,8 +145,6 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if ctx.resilient_parsing:  # set during shell completion
-            from quorate.cli.terminal import name_completion
-
             args = self._command_first(name_completion.rejoined(args), is_root=ctx.parent is None)
             name_completion.attach(ctx.command_path.split()[1:], self, args)
         else:
@@ -168,8 +169,6 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if not ctx.resilient_parsing and args[0] not in self.commands and not args[0].startswith("-"):
-            from quorate.cli.terminal.suggestions import task_advice
-
             tokens = list(tokenize(args[1:], dict.fromkeys((*COMMON, *ETCDCTL_OPTIONS), True)))
             if remedy := task_advice(ctx, _script_name(args[0]), tokens):
                 raise Unparsable(f"No such command {args[0]!r}.", remedy=remedy)
@@ -179,8 +178,6 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         if command is None or isinstance(command, typer.core.TyperGroup):
             return name, command, rest
         if ctx.resilient_parsing:
-            from quorate.cli.terminal import name_completion
-
             path = (*ctx.command_path.split()[1:], name or "")
             name_completion.attach(path, command, rest, _SUBJECTS.get(ctx.info_name))
         else:
@@ -367,8 +364,6 @@ def _reject_with_remedy(first: str, rest: Sequence[str]) -> None:
 
 def _start_remedy(args: Sequence[str], role: str | None) -> str:
     """Returns what to run instead of `kafka-server-start.sh [-daemon] FILE [--override KEY=VALUE]…`."""
-    from quorate.cli.terminal.node_files import start_remedy  # imports the configurations of both roles
-
     tokens = list(tokenize(args, dict.fromkeys(("--override", *_CONFIG_OPTIONS), True)))
     files = (arg for token in tokens if token.name in ("", *_CONFIG_OPTIONS) for arg in token.value)
     pairs = (arg.partition("=") for token in tokens if token.name == "--override" for arg in token.value)
@@ -400,8 +395,6 @@ def _with_subject(ctx: Any, command: Any, tokens: list[Token]) -> list[Token]:
     are_adjacent = positions[-1] - positions[0] == len(positions) - 1
     is_clear = ctx.info_name in _SUBJECTS and not is_given and are_adjacent
     if not is_clear or (len(positions) > 1 and not option.multiple):
-        from quorate.cli.terminal.suggestions import stray_argument_error
-
         raise stray_argument_error((*ctx.command_path.split()[1:], command.name), command, tokens, option)
     named = [Token(subject, (subject, tokens[at].argv[0])) for at in positions]
     return [*tokens[: positions[0]], *named, *tokens[positions[-1] + 1 :]]

@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator
 
+lazy from quorate.admin.text.record_text import type_names
+lazy from quorate.admin.text.wording import without_html
+lazy from quorate.metadata.configs.keys import TOPIC_KEYS
+
 
 def topic_config(incomplete: str) -> Iterator[tuple[str, str]]:
     """Completes a topic config, such as `ret` to `retention.ms=`, with the first sentence of its documentation."""
-    # Imports the definitions, so only on completion.
-    from quorate.admin.text.wording import without_html
-    from quorate.metadata.configs.keys import TOPIC_KEYS
-
     for name, key in TOPIC_KEYS.items():
         if name.startswith(incomplete):
             yield f"{name}=", _first_sentence(without_html(key.documentation))
@@ -26,8 +26,6 @@ def entity_type(incomplete: str) -> list[str]:
 
 def record_type(incomplete: str) -> list[str]:
     """Completes a record type, in lower case if the typed prefix is, because shells compare case-sensitively."""
-    from quorate.admin.text.record_text import type_names
-
     names = type_names()
     if incomplete.islower():
         names = [name.lower() for name in names]

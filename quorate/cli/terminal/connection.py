@@ -15,6 +15,8 @@ from quorate.metadata.command_errors import WrongUsage, option_value
 from quorate.metadata.reporting import Warn
 from quorate.network.addresses import Address, parse_server, parse_servers
 from quorate.network.sides import Side
+lazy from quorate.admin.client import profiles
+lazy from quorate.cluster.client_settings import load_client_settings
 
 
 class NoClusterGiven(WrongUsage):
@@ -85,9 +87,6 @@ def settings_in(command_config: pathlib.Path | None, warn: Warn) -> ClientSettin
     """Reads a file of client settings. Without one, it returns the defaults."""
     if command_config is None:
         return ClientSettings()
-    # The reader imports all of Kafka's keys, which would slow the start of every command.
-    from quorate.cluster.client_settings import load_client_settings
-
     return load_client_settings(command_config, warn)
 
 
@@ -138,8 +137,6 @@ def _with_profile(
     name: str, bootstrap: tuple[Address, ...] | None, override: ClientSettings | None, warn: Warn
 ) -> ClientSettings:
     """Returns a profile's settings, or its servers and its sides' settings with those of --command-config."""
-    from quorate.admin.client import profiles  # slow, as in `settings_in`
-
     try:
         profile = profiles.read(name)
     except WrongUsage:

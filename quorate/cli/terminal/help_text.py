@@ -10,6 +10,8 @@ from typing import Any, Final
 import typer
 import typer.core
 
+lazy from quorate.cli.terminal.examples import examples_of
+
 _RANGES: Final = (
     (r"([-\d.]+)<=x<=([-\d.]+)", r"\1 to \2"),
     (r"\bx>=([-\d.]+)", r"at least \1"),
@@ -80,8 +82,6 @@ def argument_name(param: Any) -> str:
 
 
 def _format_examples(ctx: Any, formatter: Any) -> None:
-    from quorate.cli.terminal.examples import examples_of  # only the help needs it
-
     width = formatter.width - 2
     for number, example in enumerate(examples_of(ctx.command_path, getattr(ctx.command, "commands", ()))):
         formatter.write("\n" if number else "\nExamples:\n")

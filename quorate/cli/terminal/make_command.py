@@ -23,6 +23,7 @@ from quorate.cli.terminal.options import OutputOption
 from quorate.cli.terminal.output import OutputFormat, Printer, printable_part
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.printable import printable
+lazy from quorate.cli.terminal.explain import translate
 
 Common = tuple[str, Any, Any]
 """An option that many commands share, as its parameter name, annotation and default."""
@@ -82,8 +83,6 @@ def make_command(
             run(printer, common_values, values)
         except BaseException as error:
             if printer.form is OutputFormat.JSON and not printer.printed:
-                from quorate.cli.terminal.explain import translate  # imports every other package's errors
-
                 printer.show({"error": translate(error).document()})
             raise
 

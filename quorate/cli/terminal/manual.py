@@ -4,6 +4,7 @@ import pathlib
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
+lazy import importlib.resources
 
 _CITATION: Final = r"(?<![\w/.-])docs/(?:[\w-]+/)?[\w-]+\.md(?:#[\w-]+)?"
 
@@ -23,8 +24,6 @@ class Heading(NamedTuple):
 
 def pages() -> dict[str, pathlib.Path]:
     """Returns the file of each page, by its lowercase name without `.md`, such as `commands/topics`."""
-    import importlib.resources  # slow, and every failed command imports this module
-
     directory = pathlib.Path(str(importlib.resources.files("quorate"))) / "docs.d"
     names = {path: path.relative_to(directory).with_suffix("") for path in directory.rglob("*.md")}
     return dict(sorted((name.as_posix().lower(), path) for path, name in names.items()))

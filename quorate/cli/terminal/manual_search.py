@@ -11,6 +11,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+lazy from snowballstemmer.english_stemmer import EnglishStemmer
+
 from quorate.cli.terminal import manual
 
 STOP_WORDS: Final = frozenset(
@@ -113,8 +115,6 @@ def _plain(markdown: str) -> str:
 
 @functools.cache
 def stem(word: str) -> str:
-    from snowballstemmer.english_stemmer import EnglishStemmer  # slow: the package loads every language
-
     return str(EnglishStemmer().stemWord(word))
 
 

@@ -13,6 +13,9 @@ from typing import Any, Final, Literal, NamedTuple
 from quorate.cli.terminal.command_line import Line, line_of
 from quorate.cli.terminal.tokens import COMMON, option_arities, options_by_name
 from quorate.metadata.explained import ExplainedError
+lazy from quorate.admin.client import profile_files
+lazy from quorate.cli.terminal import cluster_names
+lazy from quorate.metadata.image.guardrails import DEFINITIONS
 
 _Kind = Literal["profiles", "topics", "brokers"]
 
@@ -91,8 +94,6 @@ def _complete(
     kind = _kind_of(line, option, given)
     head = incomplete[: max(map(incomplete.rfind, ",:")) + 1]
     if line.path[:1] == ("guardrails",) and not option:
-        from quorate.metadata.image.guardrails import DEFINITIONS
-
         subjects = {f"{name}.": definition.subject or "" for name, definition in DEFINITIONS.items()}
         head = next(filter(incomplete.startswith, subjects), "")
         kind = _GUARDRAIL_SUBJECTS.get(subjects.get(head, ""))
@@ -131,11 +132,7 @@ def _kind_of(line: Line, option: str, given: Mapping[str, str]) -> _Kind | None:
 def _names(kind: _Kind, given: Mapping[str, str]) -> list[str]:
     # These imports would slow the completion of commands and options.
     if kind == "profiles":
-        from quorate.admin.client import profile_files
-
         with contextlib.suppress(ExplainedError):
             return profile_files.names()
         return []
-    from quorate.cli.terminal import cluster_names
-
     return cluster_names.look_up(cluster_names.topics if kind == "topics" else cluster_names.brokers, given)

@@ -9,7 +9,6 @@ import os
 import pathlib
 import socket
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from quorate.admin.text.shell import quote, secret_placeholder
 from quorate.broker.config import BrokerConfig
@@ -22,9 +21,7 @@ from quorate.server.config.files import read
 from quorate.server.config.node import NodeConfig
 from quorate.server.config.node_checks import process_roles
 from quorate.server.config.settings import InvalidSettings, RawSettings, environment_name, overlay
-
-if TYPE_CHECKING:
-    from quorate.zookeeper_mode.node import ZooKeeperNode
+lazy from quorate.zookeeper_mode.node import ZooKeeperNode, load_zookeeper_node
 
 
 def load_controller(path: pathlib.Path) -> ControllerConfig:
@@ -43,8 +40,6 @@ def load_broker(raw: RawSettings) -> BrokerConfig:
 
 def load_in_zookeeper_mode(raw: RawSettings) -> ZooKeeperNode:
     """Validates the configuration of a broker in ZooKeeper mode. Warnings go to stderr."""
-    from quorate.zookeeper_mode.node import load_zookeeper_node  # imports kazoo
-
     warn_of_jvm_flags(uses_zookeeper=True)
     node, warnings = load_zookeeper_node(raw, os.environ, socket.gethostname())
     warn(warnings)

@@ -12,16 +12,17 @@ import enum
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
+lazy from rich import box
+lazy from rich.console import Console
+lazy from rich.progress import Progress, TextColumn
+lazy from rich.table import Table as RichTable
 
 from quorate.admin.text.table import Table
 from quorate.cli.terminal.command_line import with_target
 from quorate.metadata.printable import Lines, printable, printable_lines, printable_message
-
-if TYPE_CHECKING:
-    from rich.console import Console
 
 Document = Mapping[str, Any]
 
@@ -88,8 +89,6 @@ class Printer:
         if self.form is OutputFormat.JSON or not sys.stderr.isatty():
             yield lambda completed: None
             return
-        from rich.progress import Progress, TextColumn
-
         columns = (TextColumn("{task.description}", markup=False), *Progress.get_default_columns()[1:])
         with Progress(*columns, console=_console(stderr=True), transient=True) as bar:
             task = bar.add_task(printable(title), total=total)
@@ -131,9 +130,6 @@ def _print_table(table: Table, *, is_styled: bool) -> None:
     if not is_styled:
         sys.stdout.writelines(line + "\n" for line in table.lines())
         return
-    from rich import box
-    from rich.table import Table as RichTable
-
     console = _console(stderr=False)
     titles, *rows = [list(table.titles), *table.cells()]
     if table.has_config_keys():  # rich would split them, and they could not be copied or searched for
@@ -153,8 +149,6 @@ def _print_table(table: Table, *, is_styled: bool) -> None:
 
 def _console(*, stderr: bool) -> Console:
     """Returns a console that prints text as it is. By default, rich reads `[b]` as a style and `:b:` as an emoji."""
-    from rich.console import Console
-
     return Console(stderr=stderr, markup=False, emoji=False, highlight=False)
 
 

@@ -4,7 +4,7 @@ partitions.
 """
 
 import functools
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.lab.lesson import Lesson, Slider, Step
 from quorate.lab.model import Click, Model, Options
@@ -12,10 +12,8 @@ from quorate.lab.models.takeover import Takeover
 from quorate.lab.run import Run
 from quorate.lab.scene import Scene, Table
 from quorate.metadata.image.image import MetadataImage
-
-if TYPE_CHECKING:
-    from quorate.lab.models.kraft_failover import KRaftFailover
-    from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
+lazy from quorate.lab.models.kraft_failover import KRaftFailover
+lazy from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
 
 _SIZES: Final = (10, 1000, 10_000, 100_000)
 _MEASURED_ROUND_TRIP_MS: Final = 2
@@ -27,8 +25,6 @@ _SLIDERS: Final = (
 
 def _kraft(seed: int, options: Options) -> KRaftFailover:
     """Builds the KRaft model. The late import lets the lab start without loading the controller."""
-    from quorate.lab.models.kraft_failover import KRaftFailover
-
     return KRaftFailover(seed, options)
 
 
@@ -80,8 +76,6 @@ def _measure_kraft(partitions: int) -> tuple[Takeover, MetadataImage]:
 
 def _zookeeper_mode(seed: int, options: Options) -> ZooKeeperFailover:
     """Builds the ZooKeeper mode model with the KRaft model's topics. The late import keeps startup short."""
-    from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
-
     return ZooKeeperFailover(seed, options, _measure_kraft(options["partitions"])[1])
 
 

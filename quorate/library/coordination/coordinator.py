@@ -30,6 +30,12 @@ from quorate.zookeeper.client.server_addresses import why_invalid_hosts
 from quorate.zookeeper.interface import ConnectSettings
 from quorate.zookeeper.paths import is_reserved, why_invalid
 from quorate.zookeeper.znodes import SessionState
+lazy from quorate.cluster.zookeeper_settings import (
+    reject_foreign_keys,
+    require_credentials_for_acls,
+    zookeeper_settings,
+)
+lazy from quorate.server.config.settings import InvalidSettings
 
 _MAX_TIMEOUT_S: Final = 3600
 _DEFAULT_TIMEOUT_MS: Final = 10_000
@@ -328,14 +334,6 @@ def _settings(hosts: object, config: Config | None) -> ConnectSettings:
         raise InvalidArgument(f"Invalid hosts: {hosts!r}.", why=why)
     if config is None:
         return ConnectSettings(hosts=hosts, connect_timeout_ms=_DEFAULT_TIMEOUT_MS)
-    # Kafka's definitions of configs take long to import, and most programs pass no config.
-    from quorate.cluster.zookeeper_settings import (
-        reject_foreign_keys,
-        require_credentials_for_acls,
-        zookeeper_settings,
-    )
-    from quorate.server.config.settings import InvalidSettings
-
     try:
         raw = raw_settings(config)
         if isinstance(config, Mapping):

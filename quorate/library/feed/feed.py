@@ -10,7 +10,7 @@ import itertools
 import math
 from collections.abc import AsyncIterator
 from types import TracebackType
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
 from quorate.library.errors import Closed, InvalidArgument
 from quorate.library.feed.positions import parse_position
@@ -18,9 +18,7 @@ from quorate.library.feed.values import Update
 from quorate.library.loop_thread import Job, LoopThread
 from quorate.library.settings import Config, check_seconds
 from quorate.network.addresses import Address, parse_servers
-
-if TYPE_CHECKING:
-    from quorate.library.feed.subscription import Subscription
+lazy from quorate.library.feed.subscription import Subscription, open_subscription
 
 _MAX_TIMEOUT_S: Final = 3600
 
@@ -91,8 +89,6 @@ class Feed:
 
     @contextlib.asynccontextmanager
     async def _connect(self) -> AsyncIterator[Subscription]:
-        from quorate.library.feed.subscription import open_subscription  # slow, so not in the caller's thread
-
         async with open_subscription(self._servers, self._stored, self._config, self._timeout_ms) as opened:
             self._subscription = opened
             self._was_opened = True

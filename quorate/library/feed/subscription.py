@@ -40,6 +40,7 @@ from quorate.metadata.system import elapsed_s
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import open_client
 from quorate.network.connection import ClientSecurity, Plaintext
+lazy from quorate.cluster.client_settings import client_settings_from
 
 _DEFAULT_TIMEOUT_MS: Final = 10_000
 _RETRY_INTERVAL_S: Final = 0.1
@@ -168,9 +169,6 @@ async def open_subscription(
 
 
 def _read_config(config: Config) -> tuple[ClientSettings, ClientSecurity]:
-    # TLS and authentication are slow to import, and not every program needs them.
-    from quorate.cluster.client_settings import client_settings_from
-
     try:
         settings = client_settings_from(raw_settings(config), log_warnings)
         return settings, settings.client_security(log_warnings, renewals=log)

@@ -4,7 +4,6 @@ partitions, brokers, configurations, ACLs and quotas (pure). Creating a view tak
 
 import enum
 from collections.abc import Mapping
-from types import MappingProxyType
 
 from quorate.library.feed.mappings import LazyMapping, by_partition, is_pair
 from quorate.library.feed.values import Acl, Broker, ConfigResource, Partition, QuotaEntity, Topic, View
@@ -85,7 +84,7 @@ def _brokers(cluster: ClusterImage) -> Mapping[int, Broker]:
             id=broker.id,
             epoch=broker.epoch,
             rack=broker.rack,
-            listeners=MappingProxyType(listeners),
+            listeners=frozendict(listeners),
             fenced=broker.fenced,
             in_controlled_shutdown=broker.in_controlled_shutdown,
         )
@@ -124,7 +123,7 @@ def _quotas(quotas: QuotasImage) -> Mapping[QuotaEntity, Mapping[str, float]]:
 
 def _sorted[V](settings: Mapping[str, V]) -> Mapping[str, V] | None:
     """Returns a sorted, read-only copy, or None if it is empty. The image's own order differs between processes."""
-    return MappingProxyType(dict(sorted(settings.items()))) if settings else None
+    return frozendict(sorted(settings.items())) if settings else None
 
 
 def _acls(acls: AclsImage) -> Mapping[str, Acl]:

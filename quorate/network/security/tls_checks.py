@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import attrs
 
+import quorate.network.security.store_decoding  # noqa: F401 - a node loads it now, not when a renewal fails
 from quorate.network.addresses import Address
 from quorate.network.handshakes import closed_without_alert, explain_handshake
 from quorate.network.security.certificates import (

@@ -15,6 +15,7 @@ from quorate.controller.config import JMX_RULES_KEY
 from quorate.network.addresses import Address, is_loopback, is_wildcard, parse_named_bind_address
 from quorate.server.config.jaas_file import FLAG_VARIABLES
 from quorate.server.config.settings import InvalidSettings
+lazy from quorate.controller.jmx.rule_file import read_rule_file
 
 _LISTENER_KEY: Final = "quorate.metrics.listener"
 _LISTENER_VARIABLE: Final = "QUORATE_METRICS_LISTENER"
@@ -87,8 +88,6 @@ def monitoring_settings(
     agent = find_agent(environment)
     obstacle: str | None = "KAFKA_OPTS names no JMX exporter here, and Quorate has no JMX"
     if agent is not None:
-        from quorate.controller.jmx.rule_file import read_rule_file  # only an exporter needs YAML
-
         try:
             rules = read_rule_file(agent.rule_file)
         except InvalidSettings as error:

@@ -1,7 +1,6 @@
 """Says what a running reassignment waits for: a broker, a leader, or bytes to copy (pure)."""
 
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING
 
 import attrs
 
@@ -9,10 +8,9 @@ from quorate.admin.client.cluster_values import Partition
 from quorate.admin.text.broker_state import FENCED, NOT_REGISTERED
 from quorate.admin.text.wording import node_names, plural
 from quorate.procedures.replicas.progress import duration_text
-
-if TYPE_CHECKING:
-    from quorate.metadata.image.image import MetadataImage
-    from quorate.metadata.image.partition import PartitionRegistration
+lazy from quorate.admin.client.logged_values import logged_partition
+lazy from quorate.metadata.image.image import MetadataImage
+lazy from quorate.metadata.image.partition import PartitionRegistration
 
 
 @attrs.frozen(kw_only=True)
@@ -63,8 +61,6 @@ def logged_wait(image: MetadataImage, partition: PartitionRegistration) -> Wait:
     def why_stopped(id: int) -> str | None:
         broker = image.cluster.broker(id)
         return NOT_REGISTERED if broker is None else FENCED if broker.fenced else None
-
-    from quorate.admin.client.logged_values import logged_partition  # slow to import
 
     move = logged_partition(image, "", 0, partition)
     return obstacle(move, why_stopped) or copying(move, None, ())

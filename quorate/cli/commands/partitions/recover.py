@@ -13,6 +13,7 @@ from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.impact import DryRunOption
 from quorate.cli.terminal.options import YesOption
 from quorate.procedures.replicas.longest_log import ElectionResult, LongestLogElection
+lazy from quorate.procedures.recovery.former_isr_election import plan_election
 
 _UncertainOption = Annotated[
     bool,
@@ -45,8 +46,6 @@ async def recover_partitions(
     session: CommandSession, *, allows_uncertain: bool, dry_run: bool, yes: bool
 ) -> None:
     """Compares the logs of each held partition's replicas, and elects the newest after confirmation."""
-    # The image is slow to import, and no other command of this group needs it.
-    from quorate.procedures.recovery.former_isr_election import plan_election
 
     async def plan() -> tuple[LongestLogElection, ElectionResult]:
         election, skipped = await plan_election(session, allows_uncertain=allows_uncertain)

@@ -28,6 +28,7 @@ from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.printable import Lines
 from quorate.network import cluster_client
+lazy from quorate.admin.client.guardrails import with_guardrail_warnings
 
 _UNREACHABLE_WAIT_S: Final = 30
 """How long --until-healthy waits for an unreachable voter by default. Unlike lag, that fault does not pass."""
@@ -39,8 +40,6 @@ async def status(session: CommandSession) -> None:
     view = await with_broker_findings(session, await quorum_view(session))
     view = await with_broker_notes(session, view)
     if view.leader_id is not None and not view.is_ensemble and await has_guardrails(session):
-        from quorate.admin.client.guardrails import with_guardrail_warnings
-
         view = await with_guardrail_warnings(session, view)
     lines: list[str | Table] = [headline(view), _table(view), *map(with_target, view.notes())]
     if view.is_reachable or not session.printer.is_text:

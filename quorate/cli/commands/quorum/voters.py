@@ -21,6 +21,7 @@ from quorate.network.addresses import Address, parse_server
 from quorate.procedures.mixed_quorum.removal_check import check_removal
 from quorate.procedures.mixed_quorum.voter_check import check_new_voter, wait_for_observer
 from quorate.procedures.mixed_quorum.voter_list_check import check_voter_lists
+lazy from quorate.metadata.records.features import UNREGISTERED_CONTROLLERS_SINCE as LEVEL
 
 NodeArgument = Annotated[int, typer.Argument(metavar="NODE_ID", min=0, help="The controller's node.id.")]
 DirectoryIdOption = Annotated[
@@ -153,9 +154,6 @@ async def unregister_controller(
             f"Controller ID {id} is not currently registered.",
         )
     if code is ErrorCode.unsupported_version:
-        # Imports every record.
-        from quorate.metadata.records.features import UNREGISTERED_CONTROLLERS_SINCE as LEVEL
-
         raise Refused(
             failed,
             why=message,

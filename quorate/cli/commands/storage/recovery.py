@@ -70,6 +70,8 @@ from quorate.procedures.recovery.recovery_text import (
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.raft.log.layout import SETTING_ASIDE
 from quorate.zookeeper.state import ServerState
+lazy from quorate.procedures.offline_migration.brokers_zookeeper import BrokersZooKeeper
+lazy from quorate.procedures.offline_migration.zookeeper_revert import read_claim, require_current
 
 _UNCOMPARED: Final = "the disks of the Kafka brokers were not compared, and --brokers-running is not given"
 
@@ -472,10 +474,6 @@ def _restore_member(
 
 
 def _require_current(printer: Printer, zookeeper: str, backup: Backup) -> None:
-    # Only a migration needs ZooKeeper's client.
-    from quorate.procedures.offline_migration.brokers_zookeeper import BrokersZooKeeper
-    from quorate.procedures.offline_migration.zookeeper_revert import read_claim, require_current
-
     failure_message = "ZooKeeper cannot tell whether the backup is of the last attempt"
     if backup.is_converted and (
         tree := BrokersZooKeeper(printer.warn, None, zookeeper, None).ask(failure_message, read_claim)

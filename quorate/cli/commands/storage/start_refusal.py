@@ -19,6 +19,9 @@ from quorate.raft.log.quorum_state_file import QuorumStateFile, check_against_lo
 from quorate.server.config.settings import RawSettings
 from quorate.server.service_manager import check_writable
 from quorate.zookeeper_mode.settings import is_zookeeper_mode
+lazy from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+lazy from quorate.ensemble.main import check_member_directory
+lazy from quorate.zookeeper_mode.node import check_zookeeper_start
 
 
 def start_refusal(
@@ -38,9 +41,6 @@ def is_zoo_cfg(raw: RawSettings) -> bool:
 
 
 def _check_member(zoo_cfg: pathlib.Path, info: DirectoryInfo | None) -> None:
-    from quorate.ensemble.config.zoo_cfg import read_zoo_cfg  # slow, so not for a controller
-    from quorate.ensemble.main import check_member_directory
-
     config, warnings = read_zoo_cfg(zoo_cfg)
     warn(warnings)
     check_member_volumes(config.directory, config.data_dir, config.member_id, warn)
@@ -52,8 +52,6 @@ def _check(path: pathlib.Path, raw: RawSettings, info: DirectoryInfo | None, *, 
         _check_member(path, info)
         return
     if is_zookeeper_mode(raw):
-        from quorate.zookeeper_mode.node import check_zookeeper_start  # imports kazoo
-
         check_zookeeper_start(load_in_zookeeper_mode(raw))
         return
     node = load_either(raw)

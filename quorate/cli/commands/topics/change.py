@@ -31,6 +31,7 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicsRequest,
     DeleteTopicState,
 )
+lazy from quorate.cli.commands.topics.factor import change_factor
 
 PartitionsOption = Annotated[
     int | None, typer.Option(metavar="N", min=1, help="Number of partitions. Default: the cluster's default.")
@@ -171,8 +172,6 @@ async def alter_topics(
 ) -> None:
     """Adds partitions, or changes the replication factor. Configs are changed with `quorate configs alter`."""
     if replication_factor is not None:
-        from quorate.cli.commands.topics.factor import change_factor  # `create` needs no planner
-
         if partitions is not None or replica_assignment is not None:
             raise WrongUsage(
                 "--replication-factor excludes --partitions and --replica-assignment.",
