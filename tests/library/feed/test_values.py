@@ -4,13 +4,15 @@ import json
 import pickle
 
 from quorate.library.feed.views import view_of
-from quorate.metadata.image.redaction import image_without_secrets
-from tests.completeness.sample_log import ADDITIONS, steps
+from quorate.metadata.records import ClientQuotaRecord
+from tests.completeness.sample_log import ADDITIONS
+from tests.metadata.records.building import broker, config, image_of, topic
 
 
 def test_configs_quotas_and_listeners_work_with_json_and_pickle():
-    view = view_of("cluster", image_without_secrets(steps()[len(ADDITIONS) - 1].after, lambda *_: None))
-    listeners = [broker.listeners for broker in view.brokers.values()]
+    quotas = [record for record in ADDITIONS if isinstance(record, ClientQuotaRecord)]
+    view = view_of("cluster", image_of([broker(), topic(), config("retention.ms", "1"), *quotas]))
+    listeners = [registered.listeners for registered in view.brokers.values()]
 
     for mappings in [*view.configs.values()], [*view.quotas.values()], listeners:
         assert any(mappings)

@@ -8,7 +8,7 @@ import pytest
 from quorate.disks.kafka_disks.inventory import Replica, read_inventory, write_inventory
 from quorate.metadata import bounded_json
 from quorate.metadata.command_errors import Refused
-from quorate.procedures.offline_migration.formats import read_manifest, write_manifest
+from quorate.procedures.offline_migration.formats import Target, read_manifest, write_manifest
 from tests.procedures.offline_migration.stopped import broker, converting
 
 
@@ -79,3 +79,7 @@ def test_an_inventory_is_written_only_if_it_can_be_read(tmp_path: pathlib.Path, 
         write_inventory(path, attrs.evolve(broker(1), broker_id=10))
 
     assert read_inventory(path) == broker(1)
+
+
+def test_every_target_after_3_9_gets_the_rules_of_kafka_4() -> None:
+    assert [target for target in Target if not target.is_kafka_4] == [Target.KAFKA_3_9]
