@@ -22,10 +22,6 @@ RARE_CASES: Final = {
         "that lost its eligibility with a directory takes that leader's place. Kafka nodes get only the first "
         "last known replica, so a Kafka controller elects the last leader."
     ),
-    "eligible leader replica that is elected, and may commit alone": (
-        "Kafka: the others stay eligible, although they miss its messages. Quorate: the others are no longer "
-        "eligible."
-    ),
     "eligible or last known replica that a reassignment removes": (
         "Kafka: stays in its list. Trying to elect it fails the whole operation, such as the unfencing of any "
         "broker. Quorate: leaves its list."
