@@ -1,22 +1,24 @@
-"""A rolling upgrade of an ensemble from the previous release, and the rollback. It needs the git history."""
+"""An ensemble's upgrade from the previous release and its rollback, by docs/upgrading.md. It needs the git history."""
 
 import contextlib
 import pathlib
-import subprocess
-from collections.abc import Iterator, Mapping
+import random
+from collections.abc import Callable, Iterator, Mapping
 
 import pytest
 from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import ConnectionLoss, NodeExistsError
 
-from tests.compatibility.releases import RELEASES, check_out, command_of, member_command
+from quorate import __version__
+from quorate.network.ports import LOOPBACK, HeldPorts
+from tests.compatibility.releases import PREVIOUS
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.writer import Writer
+from tests.e2e.maintenance.runbook import quorum_ports, run_ensemble_loop
+from tests.e2e.maintenance.upgrade import Host, running_release
 from tests.ensemble.storage.artefacts import client, served_by
 from tests.rigs import zookeeper_servers
-from tests.rigs.commands import quorate
-from tests.rigs.waiting import wait_until
 from tests.rigs.zookeeper_servers import WITHIN_S, Server
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
@@ -31,43 +33,53 @@ KEYS = {
 
 
 class Upgrading(Members):
-    def __init__(self, members: list[Server], source: pathlib.Path) -> None:
+    def __init__(self, members: list[Server], host: Host, metrics_ports: list[int]) -> None:
         super().__init__(members)
-        self._source = source
+        self.host, self._metrics_ports = host, metrics_ports
+        self._configs = [member.log.with_name("zoo.cfg") for member in members]
+        self._bootstrap = quorum_ports(self._configs[0])
+        host.schedule_backups(self._bootstrap, self._configs[0].with_name("data"))
+        self._check_release(PREVIOUS)
 
-    def restart(self, member: Server, *, is_upgraded: bool) -> None:
-        """By the steps of docs/upgrading.md."""
-        self._wait_until_healthy(member)
-        member.stop()
-        config = member.log.with_name("zoo.cfg")
-        member.command = (
-            zookeeper_servers.quorate(config, {}) if is_upgraded else member_command(self._source, config)
-        )
-        member.start()
-        member.wait_until_serving()
-        self._wait_until_healthy(member)
+    def change_to(self, release: str, after_restart: Callable[[], None]) -> None:
+        """The leader comes last, so that it leads two members of the other release."""
 
-    def _wait_until_healthy(self, member: Server) -> None:
-        lines = member.log.with_name("zoo.cfg").read_text().splitlines()
-        address = (
-            next(one for one in lines if one.startswith("server.1=")).partition("=")[2].rpartition(":")[0]
-        )
-        wait_until(lambda: quorate("quorum", "status", "--bootstrap", address).code == 0, "it is not healthy")
+        def restart(member_id: int) -> None:
+            member = self.all[member_id - 1]
+            member.stop()
+            member.command = self.host.node_command(self._configs[member_id - 1])
+            member.start()
+            member.wait_until_serving()
+            after_restart()
+
+        self.host.prepare(release, self._configs)
+        leader = self.leader()
+        order = sorted((1, 2, 3), key=lambda member_id: self.all[member_id - 1] is leader)
+        launcher = self.host.launcher(__version__)
+        run_ensemble_loop(leader.log.parent, launcher, self._bootstrap, restart, order)
+        self._check_release(release)
+
+    def _check_release(self, release: str) -> None:
+        assert set(map(running_release, self._metrics_ports)) == {release}
+        self.host.run_scheduled_backup(release)
 
 
 @pytest.fixture
 def members(tmp_path: pathlib.Path) -> Iterator[Upgrading]:
     needs("git")
-    source = check_out(RELEASES[-1], tmp_path / "source")
-    verbose = ["env", "PYTHONVERBOSE=1", *command_of(source, "zookeeper", "start", "--help")]
-    imports = subprocess.run(verbose, capture_output=True, text=True, check=True).stderr
-    assert f"{source}/quorate/admin/" in imports, "not the release"
+    host = Host(tmp_path / "host", "zookeeper")
 
     def command(config: pathlib.Path, _properties: Mapping[str, object]) -> list[str]:
-        return member_command(source, config)
+        return host.node_command(config)
 
-    with zookeeper_servers.ensemble(tmp_path, command, lambda _: KEYS) as started:
-        yield Upgrading(started, source)
+    def settings(member_id: int) -> dict[str, object]:
+        port = metrics_ports[member_id - 1]
+        return KEYS | {"metricsProvider.httpHost": LOOPBACK, "metricsProvider.httpPort": port}
+
+    with HeldPorts() as ports:
+        metrics_ports = [ports.reserve(random.Random()) for _ in range(3)]
+        with zookeeper_servers.ensemble(tmp_path, command, settings) as started:
+            yield Upgrading(started, host, metrics_ports)
 
 
 @contextlib.contextmanager
@@ -103,15 +115,15 @@ def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> N
             except ConnectionLoss as error:
                 raise OSError from error
 
+        def check_writes_and_lock() -> None:
+            writer.wait_for_more()
+            assert zk.retry(zk.set, "/large", bytes(8 * MIB)).dataLength == 8 * MIB
+            assert not rival.retry(wanted.acquire, blocking=False)
+            assert holder.retry(holder.exists, f"/lock/{token}").ephemeralOwner == holder.client_id[0]
+
         with Writer(write) as writer:
-            for is_upgraded in (True, False, True):
-                leader = members.leader()
-                for member in sorted(members.all, key=lambda one: one is leader):
-                    members.restart(member, is_upgraded=is_upgraded)
-                    writer.wait_for_more()
-                    assert zk.retry(zk.set, "/large", bytes(8 * MIB)).dataLength == 8 * MIB
-                    assert not rival.retry(wanted.acquire, blocking=False)
-                    assert holder.retry(holder.exists, f"/lock/{token}").ephemeralOwner == holder.client_id[0]
+            for release in (__version__, PREVIOUS, __version__):
+                members.change_to(release, check_writes_and_lock)
 
         assert KazooState.LOST not in states
         held.release()
@@ -122,3 +134,5 @@ def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> N
                 trees.append(served_by(reader))
     assert trees[0] == trees[1] == trees[2]
     assert all(trees[0][f"/write-{one}"][0] == (b"%d" % one).hex() for one in range(writer.acknowledged))
+    members.host.check_backups(7)
+    print(f"{writer.acknowledged} writes")  # noqa: T201

@@ -43,6 +43,7 @@ def produce(
         producer.produce(topic, value=value.encode(), key=value.encode(), on_delivery=told)
         producer.poll(0)
     left = producer.flush(_WITHIN_S)
+    del producer  # The traceback would keep it connected.
     if failures or left:
         raise NotDelivered(f"{failures[:3]}; {left} messages were not even tried")
 
@@ -90,7 +91,9 @@ def consume(
     return found
 
 
-def everything(bootstrap: str, topic: str, partitions: int) -> list[str]:
+def everything(
+    bootstrap: str, topic: str, partitions: int, settings: Mapping[str, Any] | None = None
+) -> list[str]:
     """All committed values of a topic, to the ends that it has now."""
     consumer = Consumer({
         "bootstrap.servers": bootstrap,
@@ -98,6 +101,7 @@ def everything(bootstrap: str, topic: str, partitions: int) -> list[str]:
         "enable.auto.commit": False,
         "isolation.level": "read_committed",
         "enable.partition.eof": True,
+        **(settings or {}),
     })  # fmt: skip
     consumer.assign([TopicPartition(topic, number, OFFSET_BEGINNING) for number in range(partitions)])
     ended: set[int] = set()
@@ -142,6 +146,7 @@ class Stream:
     topic: str
     partitions: int
     per_second: int = 200
+    credentials: Mapping[str, Any] = attrs.field(factory=dict)
     acknowledged: list[str] = attrs.field(factory=list)
     failed: list[str] = attrs.field(factory=list)
     consumed: Counter[str] = attrs.field(factory=Counter)
@@ -170,7 +175,7 @@ class Stream:
         assert not self.failed, f"{len(self.failed)} were given up: {self.failed[:3]}"
         wanted = Counter(self.acknowledged)
         assert max(wanted.values()) == 1
-        stored = Counter(everything(self.bootstrap, self.topic, self.partitions))
+        stored = Counter(everything(self.bootstrap, self.topic, self.partitions, self.credentials))
         for found, where in ((stored, "in the log"), (self.consumed, "by the consumer")):
             missing, more = wanted - found, found - wanted
             assert not missing, f"{len(missing)} of {len(wanted)} missing {where}: {sorted(missing)[:5]}"
@@ -183,7 +188,7 @@ class Stream:
             self._faults.append(fault)
 
     def _produce(self) -> None:
-        producer = Producer({"bootstrap.servers": self.bootstrap, **_IDEMPOTENT})
+        producer = Producer({"bootstrap.servers": self.bootstrap, **_IDEMPOTENT, **self.credentials})
 
         def told(error: KafkaError | None, message: Message) -> None:
             value = (message.value() or b"").decode()
@@ -213,6 +218,7 @@ class Stream:
             "enable.auto.commit": False,
             "isolation.level": "read_committed",
             "session.timeout.ms": 45_000,
+            **self.credentials,
         })  # fmt: skip
         consumer.assign(
             [TopicPartition(self.topic, number, OFFSET_BEGINNING) for number in range(self.partitions)]

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pathlib
 import re
 import shlex
 import signal
@@ -41,6 +42,42 @@ def printed_blocks() -> list[str]:
 def printed_loop() -> str:
     _, loop = printed_blocks()
     return loop
+
+
+def run_ensemble_loop(
+    directory: pathlib.Path,
+    launcher: Sequence[str],
+    bootstrap: str,
+    restart: Callable[[int], object],
+    order: Sequence[int] = (1, 2, 3),
+) -> None:
+    """Runs the page's loop with its settings for an ensemble. It must restart every member, and succeed."""
+    (advice,) = re.findall(r"^For a ZooKeeper ensemble.*", _PAGE.read_text(), re.MULTILINE)
+    settings, loop = printed_blocks()
+    script = f"""{settings}
+        export QUORATE_BOOTSTRAP={bootstrap}
+        controllers=({" ".join(map(str, order))})
+        {"; ".join(re.findall(r"`(\w+=.*?)`", advice))}
+        exec 3>&1 >loop.log 2>&1
+        restart() {{ echo "$2" >&3; read -r; }}
+        quorate() {{ {shlex.join(launcher)} "$@" --timeout 120 </dev/null; }}
+        {loop}"""
+    restarted = []
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen(["bash", "-c", script], cwd=directory, env=environment(), **pipes) as shell:
+        for line in shell.stdout:
+            restarted.append(int(line))
+            restart(int(line))
+            print(file=shell.stdin, flush=True)
+
+    log = (directory / "loop.log").read_text()
+    assert (shell.returncode, restarted) == (0, list(order)), log
+    assert log.endswith("healthy\n")
+
+
+def quorum_ports(zoo_cfg: pathlib.Path) -> str:
+    """Returns an ensemble's addresses for `--bootstrap`."""
+    return ",".join(re.findall(r"^server\.\d=(.*):\d+$", zoo_cfg.read_text(), re.MULTILINE))
 
 
 class Operator:
