@@ -1,6 +1,6 @@
 """A cache for pure functions on hot paths, bounded by the bytes that it keeps alive (pure).
 
-Without these caches, creating topics takes 1.6 to 1.8 times as long.
+Without these caches, creating topics takes about 1.8 times as long.
 """
 
 from collections.abc import Callable, Sized

@@ -185,7 +185,7 @@ class NewPartitions:
 
 
 # The cached functions below visit every broker, and registrations rarely change. With 100 brokers, the caches make the
-# creation of one small topic more than twice as fast.
+# creation of one small topic about twice as fast.
 
 
 @lru_cache(2)

@@ -11,14 +11,14 @@ a constant, or a copy of one byte of the row. A *template* lists which, and `byt
 
 No format is spelled out here. The general encoder writes two made-up rows, which differ in every byte, and in the first
 of which each byte is its own place. Where the two results agree, they have a constant. The general encoder also gets
-every row without a template. With templates, listing topics and converting a snapshot are about three times as fast.
+every row without a template. With templates, converting a snapshot is about 3.4 times as fast.
 """
 
 from array import array
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from itertools import count, pairwise, repeat
 from operator import itemgetter
-from struct import Struct, iter_unpack
+from struct import Struct
 from typing import Final, NamedTuple, cast
 
 from quorate.metadata.errors import check
@@ -120,13 +120,7 @@ class RowTemplates[Kind: Hashable]:
 
 
 def by_row(page: Page, column: bytes, width: int) -> Iterable[bytes]:
-    """Splits a column with `width` bytes for each replica of a page into the bytes of each row.
-
-    Rows of equal size are split in one call, which saves about a tenth of a conversion's time.
-    """
-    sizes = {pattern.size for pattern in set(page.patterns)}
-    if len(sizes) == 1 and column:
-        return map(itemgetter(0), iter_unpack(f"{sizes.pop() * width}s", column))
+    """Splits a column with `width` bytes for each replica of a page into the bytes of each row."""
     return [column[width * begin : width * end] for begin, end in pairwise(page.starts)]
 
 

@@ -4,7 +4,7 @@ It uses operations on bytes instead of a loop over the rows.
 
 A trait is a property that the partition table counts, such as having no leader or an out-of-sync replica.
 
-The results are those of a `Counter` over the replicas. With 12 brokers, deleting topics is about 1.3 times as fast.
+The results are those of a `Counter` over the replicas. With 12 brokers, deleting topics is about 1.25 times as fast.
 """
 
 from collections import Counter

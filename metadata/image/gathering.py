@@ -4,11 +4,12 @@ bulk (pure).
 The copies are *pages*: blocks of bounded size that have a row for each partition and are stored by column.
 """
 
+from array import array
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
-from quorate.metadata.image.table import Page, Span, Table, columns, in_pages, int_array
+from quorate.metadata.image.table import Page, Span, Table, columns, in_pages
 
 MAX_GATHERED_PAGE_SIZE: Final = 2_048
 """The maximum number of rows plus replicas in a new page, unless it has a single row."""
@@ -60,7 +61,7 @@ def _spans(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[tuple[i
 
 def _page_of(spans: list[Span]) -> Page:
     patterns, epochs, brokers, directories = columns(spans)
-    starts = int_array([*accumulate([pattern.size for pattern in patterns], initial=0)])
+    starts = array("i", [*accumulate([pattern.size for pattern in patterns], initial=0)])
     new_page = Page(starts=starts, brokers=brokers, directories=directories, patterns=patterns, epochs=epochs)
     for page, begin, end in spans:
         new_page.topic_ids += page.topic_ids[begin:end]

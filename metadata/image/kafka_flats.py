@@ -4,7 +4,7 @@ These tuples are called *flat records*, and are much cheaper than record objects
 
 This is the inverse of `kafka_runs`, and a fast path that must give the same results as `records.kafka_records`.
 That module decodes all other values, so it alone rejects malformed ones. With the fast path, reading and replaying
-a batch takes a quarter of the CPU time.
+a batch takes a fifth of the CPU time.
 """
 
 import re
@@ -160,7 +160,7 @@ def read_same_shape(
     """Decodes the leading entries that have the shape of `model`. Returns them and the position after them.
 
     `model` is a result of `decode_flat`. The partitions of a topic mostly have one shape, so their entries have the
-    same size. Decoding them together saves at least a tenth of the replay time. A malformed entry is left unread,
+    same size. Decoding them together makes replay about 1.7 times as fast. A malformed entry is left unread,
     possibly along with the entries before it.
     """
     delta_bytes = indexes.start.bit_length() // 7 + 1  # seven bits in a byte, and one more for the sign

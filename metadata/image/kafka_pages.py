@@ -8,7 +8,7 @@ whose lists have the same lengths share a *layout*. One regular expression check
 `Struct` splits them into the bytes of the columns.
 
 This fast path must give the same image as `read_one_by_one`. That function decodes each stretch of a batch in
-which anything is unusual, so it alone reports errors. The shortcut is at least three times as fast.
+which anything is unusual, so it alone reports errors. Loading is about 1.2 times as fast as with `kafka_flats`.
 """
 
 import re
@@ -27,7 +27,7 @@ from quorate.metadata.image.packed import swap_big_endian
 from quorate.metadata.image.partition import directories_for
 from quorate.metadata.image.patterns import MAX_LIST, NO_OTHER_BROKERS, Pattern, pattern_of
 from quorate.metadata.image.runs import Run, flat_partition
-from quorate.metadata.image.table import BROKER_BYTES, SHARED_IDS, Page, int_array
+from quorate.metadata.image.table import BROKER_BYTES, SHARED_IDS, Page
 from quorate.metadata.records import (
     RECOVERED,
     RECOVERING,
@@ -373,8 +373,8 @@ class _StretchBuilder:
             return None
         return Page(
             topic_ids=expected_keys,  # in these, the rows of a topic share one object
-            indexes=int_array(indexes),
-            starts=int_array([*accumulate([pattern.size for pattern in self.patterns], initial=0)]),
+            indexes=array("i", indexes),
+            starts=array("i", [*accumulate([pattern.size for pattern in self.patterns], initial=0)]),
             brokers=bytearray().join(replicas),
             directories=_directory_column(directories, self.patterns),
             patterns=self.patterns,

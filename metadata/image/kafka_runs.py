@@ -4,7 +4,7 @@ Partition records are converted directly from *runs*, which are sequences of rec
 `RecentBatches` caches the records of the leader's latest batches, so that they need not be decoded first.
 
 This fast path produces the same bytes as `kafka_value`, which encodes all other records. Skipping the record objects
-makes fencing a broker about 1.5 times as fast. `kafka_flats` is the inverse.
+makes fencing a broker about 1.7 times as fast. `kafka_flats` is the inverse.
 """
 
 from collections.abc import Callable, Iterable, Sequence

@@ -18,7 +18,7 @@ all other records are the same. The first byte of a block is its kind, and numbe
 
 A stored page has the columns of a page in memory, but several times its rows, and no free ones. So a node that loads
 a snapshot has a table without gaps. Each is complete in itself, so it can be converted without an image.
-Writing and loading such a snapshot are each about 5.5 times as fast as with the records of format 1.
+Writing such a snapshot is about 5 times as fast, and loading it 6.7 times, as with the records of format 1.
 """
 
 import struct
@@ -41,7 +41,6 @@ from quorate.metadata.image.table import (
     Table,
     TableEdit,
     columns,
-    int_array,
 )
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, Topic, TopicImage, TopicsImage
 from quorate.metadata.records import RECOVERED, RECOVERING, OpaqueRecord
@@ -261,8 +260,8 @@ class BlockReader:
             indexes += range(first, first + size)
         page = Page(
             topic_ids=topic_ids,
-            indexes=int_array(indexes),
-            starts=int_array(starts),
+            indexes=array("i", indexes),
+            starts=array("i", starts),
             brokers=bytearray(sections.brokers),
             directories=_dictionary_decode(directories, sections.directory_numbers),
             patterns=patterns,

@@ -6,11 +6,9 @@ record format into the same form.
 A *run* is a sequence of flat records (see `layout`). Handlers make runs, the log stores their records like any others,
 and replay reads them back as runs, so that no object is ever made for a single partition.
 
-`records.codec` defines the bytes. This module has two fast paths, which must give the same results:
-
-- Writing fills a template of bytes for each Partition record. Creating topics is about 1.2 times as fast with it.
-- Reading finds many records at once with a regular expression, which matches only valid records of the usual sizes.
-  The codec gets all other records, so it alone rejects malformed ones. Replay is about 2.6 times as fast with it.
+`records.codec` defines the bytes, and this module must give the same results. Reading finds many records at once with
+a regular expression, which matches only valid records of the usual sizes. The codec gets all other records, so it
+alone rejects malformed ones. Replay is about 2.9 times as fast with it.
 """
 
 import re
@@ -23,31 +21,23 @@ import attrs
 from cbor2 import dumps, loads
 
 from quorate.metadata.image.layout import (
-    ADDING,
     CHANGE,
-    DIRECTORIES,
     ELIGIBLE,
     FULL_VERSION,
     INDEX,
-    ISR,
     LAST_KNOWN,
-    LEADER,
     NEW_ELIGIBLE,
     NEW_LAST_KNOWN,
     NO_ELR,
     NO_RARE_CHANGE,
     PARTITION,
     RECORD_TYPE,
-    REMOVING,
-    REPLICAS,
-    TOPIC_ID,
     VERSION,
     Flat,
     FlatChange,
     FlatPartition,
 )
 from quorate.metadata.image.partition import PartitionRegistration, directories_for, partition_record
-from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.records import (
     RECOVERED,
     RECOVERING,
@@ -125,7 +115,7 @@ def in_groups(records: Iterable[AnyRecord | Run]) -> Iterator[list[AnyRecord | R
     """Groups the records of small topics, so that each group takes at most as long as one full run.
 
     A pause costs about as much as such a record, so grouping makes the conversion to Kafka's record format about
-    1.25 times as fast. Any other record may be large, and gets its own group.
+    1.1 times as fast. Any other record may be large, and gets its own group.
     """
     group: list[AnyRecord | Run] = []
     group_work = 0
@@ -207,55 +197,8 @@ def in_version(flats: Sequence[FlatPartition], version: int) -> Sequence[Partiti
 def encode_run(run: Run) -> EncodedRecords:
     """Returns the bytes that the codec would write for the records of a run."""
     count = len(run.flats)
-    partitions = run.partitions
-    if partitions:
-        return EncodedRecords(count, b"".join(map(_encode_partition, partitions)))
     as_array = dumps(run.flats)
     return EncodedRecords(count, as_array[len(array_head(count)) :])
-
-
-def _encode_partition(flat: FlatPartition) -> bytes:
-    """Returns the same bytes as `dumps`, which is slow for the eight arrays of such a record."""
-    replicas = flat[REPLICAS]
-    isr = flat[ISR]
-    directories = flat[DIRECTORIES]
-    if flat[REMOVING] or flat[ADDING] or flat[ELIGIBLE:] not in NO_ELR:
-        return dumps(flat)  # a template has these four lists empty
-    if not len(isr) <= len(replicas) == len(directories) <= _IN_HEAD:
-        return dumps(flat)  # templates are kept for ever, so their number must be small
-    template = _template(flat[VERSION], len(replicas), len(isr))
-    leader_and_epochs = flat[LEADER:DIRECTORIES]
-    numbers = map(_encode_number, replicas + isr + leader_and_epochs)
-    return template % (_encode_number(flat[INDEX]), flat[TOPIC_ID], *numbers, *directories)
-
-
-_encode_number: Final = Memo[int, bytes](dumps, small_entry).__getitem__
-
-
-@cache
-def _template(version: int, replica_count: int, isr_count: int) -> bytes:
-    """Returns the bytes of a Partition record, with a `%b` in place of each number and each id."""
-    number = b"%b"
-    uuid = b"\x50%b"  # a string of 16 bytes
-    empty_list = array_head(0)
-    fields = [
-        bytes([PARTITION]),
-        bytes([version]),
-        number,  # index
-        uuid,  # topic id
-        array_head(replica_count) + number * replica_count,
-        array_head(isr_count) + number * isr_count,
-        empty_list,  # removing
-        empty_list,  # adding
-        number,  # leader
-        number,  # recovery state
-        number,  # leader epoch
-        number,  # partition epoch
-        array_head(replica_count) + uuid * replica_count,  # directories
-    ]
-    if version == FULL_VERSION:
-        fields += [empty_list, empty_list]  # eligible, last known
-    return array_head(len(fields)) + b"".join(fields)
 
 
 # --- reading ------------------------------------------------------------------------------------------------

@@ -36,7 +36,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, chain
 from struct import pack
-from sys import byteorder
 from typing import ClassVar, Final, NamedTuple
 
 import attrs
@@ -105,17 +104,17 @@ class Page:
         flats = [*chain(*by_topic.values())]
         by_field = [*zip(*flats, strict=False)]  # the records may have different versions
         replica_lists = by_field[layout.REPLICAS]
-        starts = int_array([*accumulate(map(len, replica_lists), initial=0)])
+        starts = array("i", [*accumulate(map(len, replica_lists), initial=0)])
         epoch_pairs = zip(by_field[layout.LEADER_EPOCH], by_field[layout.PARTITION_EPOCH], strict=True)
         return Page(
             # The ids come from the keys, so that all rows of a topic share one object.
             topic_ids=[*chain(*[[topic_id] * len(records) for topic_id, records in by_topic.items()])],
-            indexes=int_array(by_field[layout.INDEX]),
+            indexes=array("i", by_field[layout.INDEX]),
             starts=starts,
             brokers=bytearray(pack(f">{starts[-1]}i", *chain(*replica_lists))),
             directories=[*map(SHARED_IDS.__getitem__, chain(*by_field[layout.DIRECTORIES]))],
             patterns=[*map(pattern_of, flats)],
-            epochs=int_array([*chain(*epoch_pairs)]),
+            epochs=array("i", [*chain(*epoch_pairs)]),
         )
 
     def partition(self, slot: int) -> PartitionRegistration:
@@ -218,8 +217,8 @@ class Page:
         # The replicas of the later rows have moved by the growth, and the copied ones by the distance of the copy.
         growth = (source_end - source_first) - (old_end - old_first)
         if growth:
-            self.starts[stop:] = shifted(self.starts[stop:], growth)
-        self.starts[slot:stop] = shifted(source.starts[begin:end], old_first - source_first)
+            self.starts[stop:] = _shifted(self.starts[stop:], growth)
+        self.starts[slot:stop] = _shifted(source.starts[begin:end], old_first - source_first)
 
 
 _EMPTY_PAGE: Final = Page()
@@ -581,19 +580,5 @@ def by_page(rows: Sequence[int]) -> Mapping[int, Sequence[int]]:
     return slots
 
 
-def int_array(numbers: Sequence[int]) -> array[int]:
-    """Returns `array("i", numbers)`, which itself would parse a format string for each number.
-
-    With this and `shifted`, a snapshot loads about 1.2 times as fast.
-    """
-    return array("i", pack(f"{len(numbers)}i", *numbers))
-
-
-def shifted(starts: array[int], by: int) -> array[int]:
-    """Adds `by` to all numbers at once, by treating them as the digits of one large integer.
-
-    Numbers and sums must be from 0 to 2**31 - 1, so that nothing carries over from one digit to the next.
-    """
-    unit_digits = int.from_bytes(array("i", [1]) * len(starts), byteorder)
-    total = int.from_bytes(starts, byteorder) + by * unit_digits
-    return array("i", total.to_bytes(starts.itemsize * len(starts), byteorder))
+def _shifted(starts: array[int], by: int) -> array[int]:
+    return array("i", [start + by for start in starts])

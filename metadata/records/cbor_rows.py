@@ -5,7 +5,7 @@ It generates two functions for each record class and version.
 A row is what CBOR holds: `[type, version, field, field, …]`, a struct is a row without the first two. Rows that come
 in are tuples, rows that go out are lists. Both functions check every value, so every encoded row can be decoded. They
 run for every record that is ever written or read; therefore they are generated as straight code with the common checks
-inline, as attrs generates constructors. With a loop over the fields, replaying a log of configs takes 1.4 times as
+inline, as attrs generates constructors. With a loop over the fields, replaying a log of configs takes 1.7 times as
 long. After an error the fields are tried one by one, for the message.
 
 `codec` converts rows to bytes.

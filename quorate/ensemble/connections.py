@@ -151,7 +151,7 @@ class Connections:
         Returns False if `receive` must take it.
 
         The connection's touch must be planned already, so that no deadline changes. If many clients send one read
-        at a time, this halves the member's CPU time. A test checks that it agrees with the queued path.
+        at a time, the queued path takes three times the CPU time, apart from the sockets. A test compares the two.
         """
         if not connection.is_idle or not self.leases.is_touch_planned(connection):
             return False

@@ -379,7 +379,7 @@ class Leader:
         """Processes queued writes until another job may be due. No session expires meanwhile: a turn uses one fixed
         time.
 
-        A job for each write would make a pipelined write 8% slower.
+        The writes share one job. `Member._apply_at_once` gives the gain of the whole short path.
         """
         first_turn = self._turn_number
         while True:

@@ -416,7 +416,8 @@ class Member(StateMachine):
     def _apply_at_once(self, entry: Entry) -> None:
         """Does what `_apply` does, without steps. Only the member of the write's client builds results.
 
-        This saves a fifth of a write's cost. A test checks that it agrees with `_apply`.
+        With `RequestScheduler._forward_single_writes` and `Leader._write_queued`, this is the short path of a write.
+        It makes pipelined writes about 1.3 times as fast. A test checks that it agrees with `_apply`.
         """
         client = self.connections.client_of(entry)
         results = self.state.apply_unwatched(entry.transaction, with_results=client is not None)

@@ -251,8 +251,8 @@ class RequestScheduler:
     def _forward_single_writes(self, connection: Connection, budget: int) -> int:
         """Forwards the single-znode writes at the head of the queue. Returns their work, or 0 for `_serve_next`.
 
-        They need no steps, and share one clock reading and one authentication check. That saves 5% of a pipelined
-        write.
+        They need no steps, and share one clock reading and one authentication check. `Member._apply_at_once` gives
+        the gain of the whole short path.
         """
         if not self._reads.authenticator.admits(connection):
             return 0

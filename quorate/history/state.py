@@ -159,7 +159,7 @@ def changed_partitions(
 def first_state(image: MetadataImage, quorum: Quorum) -> State:
     """Returns the state of a snapshot. It reads the table by columns, and visits only the unhealthy topics.
 
-    Calling `advance` for all topics instead would make a snapshot take about twice as long to load.
+    Calling `advance` for all topics instead would make a snapshot take about 1.7 times as long to load.
     """
     leaders: Counter[int] = Counter()
     unhealthy: set[bytes] = set()

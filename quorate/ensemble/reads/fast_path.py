@@ -1,8 +1,8 @@
 """The fast path for a short read of one znode: from request bytes to response bytes in one call (pure).
 
 Most requests are such reads. The general path creates four objects and passes through five generators for each,
-which takes four times as long. This path declines anything unusual, and `Reads` then answers it. A test checks that
-both give the same bytes.
+which takes about three times as long. This path declines anything unusual, and `Reads` then answers it. A test
+checks that both give the same bytes.
 """
 
 import math

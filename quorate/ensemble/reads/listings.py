@@ -1,7 +1,7 @@
 """Caches the encoded child lists of znodes for responses (pure).
 
 Locks, queues and service discovery list all the time, so each name is encoded once. Without that, listing a thousand
-children takes twenty times as long. These bytes are a cache with a bound of its own, and no part of the tree's size.
+children takes fifteen times as long. These bytes are a cache with a bound of its own, and no part of the tree's size.
 
 The cached lists take at most 32 MiB, and are those of parents with up to 32,768 children. Others are encoded again.
 """

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import chain, islice
 from pathlib import Path
-from typing import Final, cast
+from typing import cast
 
 import attrs
 
@@ -51,7 +51,7 @@ def snapshot_in_kafka_format(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
     yield in_kafka_format(header)
     content, offset = PackedContent(stored_format(first)), header.end_offset
     for values in _in_batches(map(_RecordValueEncoder(content).of, chain([data], rest))):
-        yield seal_entries(attrs.evolve(data, base_offset=offset), len(values), _as_entries(values))
+        yield seal_entries(attrs.evolve(data, base_offset=offset), len(values), encode_entries(0, values))
         offset = Offset(offset + len(values))
     if content.footer is not None:
         yield in_kafka_format(attrs.evolve(content.footer, base_offset=offset))
@@ -123,20 +123,3 @@ def _count_admitted(values: list[bytes]) -> int:
         count -= 1
         size -= len(values[count])
     return count
-
-
-def _as_entries(values: list[bytes]) -> bytes:
-    """Returns `encode_entries(0, values)`, a fifth faster, by reusing the few entry headers that all batches share."""
-    pieces = [_NO_HEADERS] * (3 * len(values))
-    pieces[0::3] = map(_ENTRY_HEADS.__getitem__, enumerate(map(len, values)))
-    pieces[1::3] = values
-    return b"".join(pieces)
-
-
-def _entry_head(index_and_size: tuple[int, int]) -> bytes:
-    index, size = index_and_size
-    return encode_entries(index, [bytes(size)]).removesuffix(bytes(size) + _NO_HEADERS)
-
-
-_NO_HEADERS: Final = b"\0"
-_ENTRY_HEADS: Final = Memo(_entry_head, small_entry)

@@ -4,7 +4,6 @@ import copy
 import gc
 import random
 import struct
-from array import array
 from collections import Counter
 from itertools import compress, groupby
 from unittest import mock
@@ -27,8 +26,6 @@ from quorate.metadata.image.table import (
     Page,
     TableEdit,
     in_pages,
-    int_array,
-    shifted,
 )
 from quorate.metadata.image.writer import image_records, packed_snapshot_records
 from quorate.metadata.records import (
@@ -427,14 +424,3 @@ def test_brokers_are_counted_as_by_a_counter(among, count):
         Counter(brokers),
         *[Counter(compress(brokers, one)) for one in masks],
     ]
-
-
-@pytest.mark.parametrize("numbers", [[], [0], [-(2**31), -1, 256, 2**31 - 1]])
-def test_an_int_array_equals_a_plain_array(numbers):
-    assert int_array(numbers) == array("i", numbers)
-
-
-@pytest.mark.parametrize("by", [-255, -1, 0, 1, MAX_LIST])
-@pytest.mark.parametrize("starts", [[], [255], [255, 255, 256, MAX_LIST, 2**16, PAGE_ROWS * MAX_LIST]])
-def test_starts_are_shifted_as_one_by_one(starts, by):
-    assert shifted(array("i", starts), by).tolist() == [start + by for start in starts]
