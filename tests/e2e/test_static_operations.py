@@ -173,7 +173,7 @@ def test_one_lost_disk_catches_up_and_two_need_a_recovery(cluster):
     trio.run(first.crash)
     for voter in cluster.voters:
         trio.run(voter.start)
-    assert "quorate storage recover" in cluster.status_with("1 of 3 voters can vote")
+    assert "1 of 3 voters can vote" in cluster.status_with("quorate storage recover")
     trio.run(cluster.crash_all)
     report = call_main(
         "storage", "recover", *(voter.files.data for voter in cluster.voters), "--yes"
