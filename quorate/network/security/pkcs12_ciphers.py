@@ -8,10 +8,9 @@ for one certificate that it finds irregular. It also lacks RC2 with 40 bits, whi
 import hashlib
 import hmac
 import struct
-from typing import Final
+from typing import Any, Final
 
 from asn1crypto.algos import EncryptionAlgorithm, Pbmac1Params
-from asn1crypto.pkcs12 import MacData
 from cryptography.hazmat.decrepit.ciphers.algorithms import ARC4, TripleDES
 from cryptography.hazmat.primitives.ciphers import BlockCipherAlgorithm, Cipher, algorithms, modes
 from cryptography.hazmat.primitives.padding import PKCS7
@@ -47,8 +46,8 @@ class WrongPassword(ValueError):
     """The password does not open the data, or the data is damaged."""
 
 
-def check_mac(mac: MacData, content: bytes, password: str) -> None:
-    """Raises WrongPassword unless the MAC is that of the content, and ValueError if it is not supported."""
+def check_mac(mac: Any, content: bytes, password: str) -> None:
+    """Raises WrongPassword unless the `MacData` is that of the content, and ValueError if it is not supported."""
     algorithm = mac["mac"]["digest_algorithm"]
     if algorithm["algorithm"].dotted == _PBMAC1:
         scheme = Pbmac1Params.load(algorithm["parameters"].dump()).native
