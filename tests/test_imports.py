@@ -142,7 +142,33 @@ def test_a_started_node_has_imported_what_it_may_need_in_an_incident(main: str) 
     tls = "quorate.network.security.tls", "quorate.network.security.store_decoding"
     assert pending_imports(started) <= {tls}
     assert pending_imports(with_settings) == set()
-    assert {"kio.schema.vote.v0.request", "kio.schema.fetch_snapshot.v1.response"} <= set(started)
+    assert {
+        "kio.schema.vote.v0.request",
+        "kio.schema.fetch_snapshot.v1.response",
+        "kio.schema.remove_raft_voter.v0.request",
+        "kio.schema.api_versions.v3.request",
+        "kio.schema.sasl_authenticate.v2.request",
+    } <= set(started)
+
+
+_NODE_WITHOUT_DESCRIPTORS: Final = """
+import resource, traceback
+from quorate.cli.terminal.serving import serve
+async def run(stop):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (0, 0))
+    texts = []
+    for bug in lambda: {}["key"], lambda: sys.arg, lambda: undefined:
+        try:
+            bug()
+        except Exception:
+            texts.append(traceback.format_exc().splitlines()[-1].partition(":")[0])
+    print(json.dumps(texts))
+serve(run, stop_at_eof=False)
+"""
+
+
+def test_a_node_without_a_free_file_descriptor_can_format_the_error_that_it_survives() -> None:
+    assert run(_NODE_WITHOUT_DESCRIPTORS) == ["KeyError", "AttributeError", "NameError"]
 
 
 # --- `lazy import`

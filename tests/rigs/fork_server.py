@@ -143,14 +143,14 @@ def _preload() -> None:
         importlib.import_module(f"quorate.{name}")
     from quorate.cli import app
     from quorate.metadata.protocol import schemas, table
-    from quorate.server.incident_imports import import_schemas
+    from quorate.server.incident_imports import import_for_incidents
 
     with contextlib.redirect_stdout(io.StringIO()):
         app.run(["storage", "random-uuid"])  # typer imports most of what it needs when it first parses
     for api in table.APIS.values():
         schemas.load_request_schema(api.key, api.last)
         schemas.load_response_schema(api.key, api.last)
-    import_schemas()
+    import_for_incidents()
     gc.freeze()
     gc.enable()
 

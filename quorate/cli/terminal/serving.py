@@ -18,7 +18,7 @@ import typer
 from quorate.cli.terminal.explain import translate
 from quorate.metadata.command_errors import Fault, Interrupted
 from quorate.metadata.system import signal_name
-from quorate.server.incident_imports import import_schemas
+from quorate.server.incident_imports import import_for_incidents
 from quorate.server.process import report_signals_to
 from quorate.server.service_manager import enable_notification
 
@@ -57,7 +57,7 @@ def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) ->
 
     report_signals_to(_log.warning)
     enable_notification()
-    import_schemas()
+    import_for_incidents()
     gc.freeze()  # modules are never freed, and a collection that visits them takes a tenth of a second
     gc.set_threshold(_YOUNG_OBJECTS, _YOUNG_COLLECTIONS)
     try:
