@@ -46,6 +46,7 @@ from quorate.raft.core.events import (
     ResponseReceived,
 )
 from quorate.raft.core.messages import (
+    AddVoterRequest,
     FetchRequest,
     FetchResponse,
     FetchSnapshotRequest,
@@ -80,6 +81,8 @@ _LOGGED_FAILURES: Final = (
 
 _MIN_CONNECTION_AGE_S: Final = 0.25
 """The minimum age of a connection before it is dropped as unhelpful. Replicas without a leader retry very often."""
+
+_ADD_VOTER: Final = wire.AddRaftVoterRequest.api_key
 
 Submit = Callable[[Event], None]
 
@@ -233,6 +236,9 @@ class PeerLinks:
             return
         on_response = partial(self._on_response, connection, request)
         raft_request = request.request
+        if isinstance(raft_request, AddVoterRequest) and connection.version_of(_ADD_VOTER) == 0:
+            # Kafka before 4.2 always waits for the commit. This node may have removed its former vote already.
+            raft_request = attrs.evolve(raft_request, ack_when_committed=True)
         if not isinstance(raft_request, FetchRequest | FetchSnapshotRequest):
             connection.send(
                 request_to_wire(raft_request, self._cluster_id), on_response, timeout_ms=self._timeout_ms

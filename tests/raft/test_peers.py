@@ -14,7 +14,13 @@ import trio.testing
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
-from quorate.metadata.protocol.cluster import ApiVersionsResponse, MetadataRequest, SupportedFeatureKey
+from quorate.metadata.protocol.cluster import (
+    ApiVersion,
+    ApiVersionsResponse,
+    MetadataRequest,
+    SupportedFeatureKey,
+)
+from quorate.metadata.protocol.raft import AddRaftVoterRequest
 from quorate.metadata.protocol.raft import VoteResponse as WireVoteResponse
 from quorate.metadata.protocol.table import API_VERSIONS, decode_request, encode_response, offered
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -30,6 +36,7 @@ from quorate.network.connection import (
 from quorate.raft.core.effects import Peer, SendRequest
 from quorate.raft.core.events import Correlation, Event, PeerFailure, RequestFailed, ResponseReceived
 from quorate.raft.core.messages import (
+    AddVoterRequest,
     LeaderAndEpoch,
     Request,
     VersionsRequest,
@@ -73,17 +80,17 @@ class Remote:
         self._offers = offers
 
     async def negotiate(self) -> None:
-        asked = await self._request()
+        asked = await self.request()
         await self._answer(asked, self._offers)
 
     async def answer_next(self, response: Any) -> int:
         """Answers the next request; which one it was, by the offset in it."""
-        asked = await self._request()
+        asked = await self.request()
         await self._answer(asked, response)
         offset: int = asked.body.topics[0].partitions[0].last_offset
         return offset
 
-    async def _request(self) -> Any:
+    async def request(self) -> Any:
         frame = await self._client.frame()
         assert frame is not None
         return decode_request(frame)
@@ -179,6 +186,24 @@ async def test_requests_that_wait_for_a_connection_share_it_and_leave_in_order()
 
         assert links.attempts == 1
         assert links.events == [ResponseReceived(Correlation(number), ANSWER) for number in (1, 2, 3)]
+
+
+@pytest.mark.parametrize(("version", "waits_for_commit"), [(0, True), (1, False)])
+async def test_a_request_to_join_reaches_a_leader_of_any_version(
+    version: int, waits_for_commit: bool
+) -> None:
+    join = AddVoterRequest(
+        voter=KEYS[1], endpoints=(PEER.endpoint,), timeout_ms=TIMEOUT_MS, ack_when_committed=False
+    )
+    add_voter = ApiVersion(api_key=AddRaftVoterRequest.api_key, min_version=0, max_version=version)
+    async with linked() as links:
+        links.offers = attrs.evolve(OFFERS, api_keys=(*OFFERS.api_keys, add_voter))
+        links.send(vote(1, request=join))
+        await trio.testing.wait_all_tasks_blocked()
+
+        assert links.events == []
+        asked = await links.remotes[0].request()
+        assert (asked.api_version, asked.body.ack_when_committed) == (version, waits_for_commit)
 
 
 @pytest.mark.parametrize(
@@ -595,7 +620,7 @@ async def test_a_versions_request_succeeds_only_if_kafka_accepts_the_cluster_id(
         assert links.events == []
 
         (remote,) = links.remotes
-        request = await remote._request()
+        request = await remote.request()
         await remote._answer(request, WireVoteResponse(error_code=error))
         await trio.testing.wait_all_tasks_blocked()
 
