@@ -11,13 +11,12 @@ connection, so that the client chooses a broker again: not every listener allows
 
 from collections.abc import Mapping
 from typing import Final
-from uuid import UUID
 
 import attrs
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.ids import uuid_from_text
+from quorate.metadata.ids import is_uuid_text
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.coordinators import (
@@ -153,13 +152,7 @@ def partition_of(key: str, count: int) -> int:
 
 
 def _is_share_key(key: str) -> bool:
-    group, _, rest = key.partition(":")
-    topic_id, _, partition = rest.partition(":")
-    return bool(group) and _as_uuid(topic_id) is not None and partition.isascii() and partition.isdigit()
-
-
-def _as_uuid(text: str) -> UUID | None:
-    try:
-        return uuid_from_text(text)
-    except ValueError:
-        return None
+    """Whether it has the form group:topicId:partition. As in Kafka, the group may have colons."""
+    rest, _, partition = key.rpartition(":")
+    group, _, topic_id = rest.rpartition(":")
+    return bool(group.strip()) and is_uuid_text(topic_id) and partition.isascii() and partition.isdigit()

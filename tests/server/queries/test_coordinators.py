@@ -116,6 +116,11 @@ def test_share_keys_need_cluster_action_and_a_valid_format() -> None:
     assert refused.value.code is ErrorCode.cluster_authorization_failed
 
 
+def test_the_group_in_a_share_key_may_have_colons_but_not_be_blank() -> None:
+    with_colons, blank = ask(SHARE, f"team:a:{A_SHARE}", f" {A_SHARE.removeprefix('g')}").coordinators
+    assert (with_colons.node_id, blank.error_code) == (1, ErrorCode.invalid_request)
+
+
 @pytest.mark.parametrize(("key_type", "version"), [(3, 6), (-1, 6), (SHARE, 5)])
 def test_an_unknown_key_type_is_rejected(key_type: int, version: int) -> None:
     with pytest.raises(RequestRejected) as refused:
