@@ -1,4 +1,5 @@
-"""Reads STORAGE_FORMAT_ARGS, which Kafka's image passes to `kafka-storage.sh format` at every start (pure).
+"""Reads STORAGE_FORMAT_ARGS, in which some Compose files for Kafka have options of `kafka-storage.sh format` (pure).
+The image of Kafka 4.4.0 ignores it, and formats only static voters.
 
 The options are never run, because a format cannot tell a new cluster from a lost volume. `--standalone` would create
 a second cluster, and the directory ids of `--initial-controllers` would let an empty volume vote. Only the ids and
