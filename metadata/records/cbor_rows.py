@@ -287,7 +287,7 @@ def _form(
     absent = tuple(f for f in fields if f.declared.since > version)
     head = () if type_number is None else (type_number, version)
     return RowForm(
-        record_class, present, _packer(head, present, absent), _unpacker(record_class, head, present, absent)
+        record_class, present, _packer(head, present, absent), _unpacker(record_class, head, present)
     )
 
 
@@ -311,17 +311,10 @@ def _packer(
 
 
 def _unpacker(
-    record_class: type[Any],
-    head: tuple[int, ...],
-    present: tuple[tuple[str, _Converter], ...],
-    absent: tuple[Field, ...],
+    record_class: type[Any], head: tuple[int, ...], present: tuple[tuple[str, _Converter], ...]
 ) -> Callable[[tuple[Any, ...]], Any]:
-    """Generates the function that builds an object from a row.
-
-    It fills the frozen object through its slots, because a constructor call with keywords costs twice as much.
-    """
+    """Generates the function that builds an object from a row. The fields of later versions get their defaults."""
     names: dict[str, Any] = {
-        "new": object.__new__,
         "record_class": record_class,
         "wrong_count": partial(_wrong_count, len(head), len(present)),
     }
@@ -329,15 +322,11 @@ def _unpacker(
     targets = [*("_" for _ in head), *(f"v{i}" for i in range(len(present)))]
     if present:
         lines.append(f"{', '.join(targets)}, = row")
-    lines.append("o = new(record_class)")
-    fixed = [(f.name, f.default) for f in absent] + ([("version", head[1])] if head else [])
-    for i, (name, value) in enumerate(fixed):
-        names |= {f"fix{i}": _slot(record_class, name), f"fixed{i}": value}
-        lines.append(f"fix{i}(o, fixed{i})")
+    keywords = [f"version={head[1]}"] if head else []
     for i, (name, converter) in enumerate(present):
-        names |= {f"put{i}": _slot(record_class, name), f"unpack{i}": converter.unpack}
-        lines.append(f"put{i}(o, {_element(i, converter.passes, f'unpack{i}')})")
-    lines.append("return o")
+        names[f"unpack{i}"] = converter.unpack
+        keywords.append(f"{name}={_element(i, converter.passes, f'unpack{i}')}")
+    lines.append(f"return record_class({', '.join(keywords)})")
     return _compiled("unpack", "row", lines, names)
 
 
@@ -353,10 +342,6 @@ def _compiled(name: str, argument: str, lines: list[str], names: dict[str, Any])
 
 def _wrong_count(head: int, expected: int, row: tuple[Any, ...]) -> _WrongCount:
     return _WrongCount(f"{len(row) - head} fields instead of {expected}")
-
-
-def _slot(record_class: type[Any], name: str) -> Callable[[Any, Any], None]:
-    return cast(Callable[[Any, Any], None], getattr(record_class, name).__set__)
 
 
 FORMS: Final[Mapping[tuple[int, ...], RowForm]] = {

@@ -40,7 +40,6 @@ from quorate.disks.metadata_logs.verify import Verified, verify_directory
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Offset
-from quorate.metadata.image.runs import Run, records_and_runs
 from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -99,7 +98,7 @@ class _RecordFilter:
         A standby stores the log beyond such a batch.
         """
         try:
-            return _records(batch)
+            return batch.records()
         except MalformedRecord as error:
             if not batch.wraps_kafka_batch:
                 raise
@@ -108,14 +107,6 @@ class _RecordFilter:
                 self._reported.add(note)
                 announce(note)
             return ()
-
-
-def _records(batch: RecordBatch) -> Sequence[AnyRecord]:
-    """Returns `batch.records()`. The reader of runs makes the dump of a Kafka log about 1.5 times as fast."""
-    if batch.kafka_entries_at is None:
-        return batch.records()
-    items = records_and_runs(batch)
-    return [record for item in items for record in (item.records() if isinstance(item, Run) else [item])]
 
 
 # --- dump
