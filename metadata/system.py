@@ -394,8 +394,8 @@ def use_one_malloc_arena() -> None:
     """Lets every thread reuse the memory that another has freed. Call it before the first thread starts.
 
     glibc gives each thread its own arena. Worker threads create partitions and the event loop replaces them, so a node
-    would keep the memory of its image twice. With a million partitions, that raises a controller's peak memory by 5 to
-    9 % when a broker returns. Other C libraries need nothing.
+    would keep the memory of its image twice. With a million partitions, that raises a controller's peak memory by about
+    7 % when a broker returns. Other C libraries need nothing.
     """
     if _is_linux():
         with contextlib.suppress(ImportError, OSError, AttributeError):

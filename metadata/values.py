@@ -2,11 +2,11 @@
 freezing.
 
 Type checkers see `attrs.frozen`, so nothing assigns to a field. When running, the instances are plain: attrs sets each
-field of a frozen instance through a function call, which makes a single client's writes take 1.1 to 1.2 times as long.
+field of a frozen instance through a function call, which makes a single client's writes take about 1.3 times as long.
 `QUORATE_FROZEN_VALUES=1` makes them frozen; the tests run so.
 
 The values that are made for every request get their fields by position. A call of a class collects keywords in a dict
-first, which takes up to three times as long.
+first, which takes about 2.5 times as long with six fields.
 
 Classes that operators' own code receives (`quorate.controller.policies`) use `attrs.frozen`.
 """

@@ -193,7 +193,7 @@ class RaftNode(Replica):
         """Takes a turn immediately if the node is idle and no flush is running; otherwise the node's task does later.
 
         Under load a flush is nearly always running, and requests that arrive meanwhile are batched. A single client
-        gains most: if every turn waits for the node's task, its writes take up to 1.4 times as long.
+        gains most: if every turn waits for the node's task, its writes take about 1.2 times as long.
         """
         if self._in_turn:
             self._unfinished = True

@@ -210,7 +210,10 @@ def _shown_configs(creation: _Creation, overrides: dict[str, str]) -> tuple[Crea
 
 @lru_cache(4)
 def _inherited_configs(node: NodeConfigs) -> tuple[CreatableTopicConfigs, ...]:
-    """Returns the configs of a topic without overrides. The cache halves the work of creating one small topic."""
+    """Returns the configs of a topic without overrides.
+
+    Without the cache, creating one small topic takes about 1.3 times the leader's CPU time.
+    """
     return Repeated(map(_shown_config, new_topic_configs({}, node)))
 
 

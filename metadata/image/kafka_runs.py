@@ -93,8 +93,8 @@ class _CachedBatch(NamedTuple):
 class RecentBatches:
     """A cache of the record objects of the leader's most recent batches.
 
-    Cached batches are converted to Kafka's record format without being decoded first, which makes topic creation
-    about 1.25 times as fast.
+    Cached batches are converted to Kafka's record format without being decoded first. Without the cache,
+    creating topics takes about 1.3 times the leader's CPU time.
     """
 
     def __init__(self) -> None:

@@ -114,8 +114,8 @@ def in_runs(flats: Sequence[Flat]) -> list[Run]:
 def in_groups(records: Iterable[AnyRecord | Run]) -> Iterator[list[AnyRecord | Run]]:
     """Groups the records of small topics, so that each group takes at most as long as one full run.
 
-    A pause costs about as much as such a record, so grouping makes the conversion to Kafka's record format about
-    1.1 times as fast. Any other record may be large, and gets its own group.
+    Grouping saves pauses, which makes the conversion of decoded records to Kafka's record format about 1.25 times as
+    fast. Any other record may be large, and gets its own group.
     """
     group: list[AnyRecord | Run] = []
     group_work = 0

@@ -101,13 +101,12 @@ def _take_debug(args: list[str]) -> bool:
 def _collect_garbage_less_often() -> None:
     """Raises the garbage collector's threshold.
 
-    At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage.
-
-    With the defaults, a controller takes 1.2 times as long to start, although its large changes are no slower.
+    Most objects of a start stay alive, so collections visit them in vain. Without any collection, imports leave
+    megabytes of garbage.
     """
     gc.set_threshold(_YOUNG_OBJECTS)
     atexit.register(gc.freeze)
-    if "_QUORATE_COMPLETE" in os.environ:  # a shell completion exits within seconds, and saves 7% of its time
+    if "_QUORATE_COMPLETE" in os.environ:  # a shell completion exits within seconds
         gc.disable()
 
 

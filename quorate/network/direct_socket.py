@@ -2,7 +2,7 @@
 
 A response is written in the event loop iteration that created it, unless another write is running. The writer task
 sends only what the socket does not accept immediately. If every write goes through that task, a single client's
-durable writes take 1.3 times as long.
+durable writes take about 1.6 times as long.
 
 A read first waits until the socket is readable, because data has rarely arrived yet.
 """

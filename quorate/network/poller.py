@@ -3,7 +3,7 @@
 Trio wakes a task for each readable socket, and registers the socket with the kernel again each time. That is expensive
 for a busy leader. Here each socket is registered once, and trio waits for a single epoll descriptor. Linux only.
 
-Without the poller, the leader needs 1.3 times the CPU time for a storm of ISR changes from 100 brokers.
+Without the poller, the leader needs about 1.2 times the CPU time for a storm of ISR changes from 100 brokers.
 """
 
 import contextlib

@@ -4,8 +4,8 @@ A collection visits every object that is not frozen: with 100,000 new or changed
 hundreds of milliseconds. So objects are frozen while the image changes. It has no cycles, and its frozen objects are
 still freed. Other frozen objects leak if they later become cyclic garbage; a rare collection of everything frees them.
 
-Without freezing, the longest write beside a million partitions takes 1.4 times as long. With a third of them, freezing
-gains nothing.
+Without freezing, the longest collection beside a million partitions takes about twice as long, and the longest write
+about 1.5 times as long.
 """
 
 import gc

@@ -7,7 +7,7 @@ one slow flush of a fast disk costs almost nothing. A leader whose batch has a s
 no other request is likely to arrive meanwhile. With several requests it never does: new requests are batched, and other
 voters may form the majority.
 
-Without the inline wait, a single client's writes take up to 1.8 times as long.
+Without the inline wait, a single client's writes take about 1.2 times as long on a fast disk.
 """
 
 import queue

@@ -1,8 +1,8 @@
 """A TLS stream with writes that need no task switch (shell).
 
-trio's SSLStream can only write by awaiting, at some 100 us per message. Here a short message is encrypted and written
-to the socket immediately, as `DirectSocket` does without TLS. OpenSSL works on two buffers in memory: one for data to
-send, one for received data. Without `write` and `feed`, a single client's durable writes take 1.7 to 1.8 times as long.
+trio's SSLStream can only write by awaiting. Here a short message is encrypted and written to the socket immediately, as
+`DirectSocket` does without TLS. OpenSSL works on two buffers in memory: one for data to send, one for received data.
+Without `write` and `feed`, a single client's durable writes take about 1.4 times as long.
 
 There is no renegotiation (OpenSSL: no_renegotiation), so reading never waits for a write.
 """

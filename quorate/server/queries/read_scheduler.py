@@ -10,7 +10,7 @@ Quick reads run at once, until their sum would make a turn of the loop long; the
 Tools repeat the same requests while little changes. The last responses are cached as bytes, and sent again for an equal
 request as long as the parts of the image that they depend on are the same objects. An entry keeps neither the request
 nor the image alive: it has a digest of the one, and weak references to the other. Without the cache, repeated Metadata
-of 10,000 partitions takes about a hundred times as long.
+of 10,000 partitions takes about nine times as long.
 """
 
 import hashlib
