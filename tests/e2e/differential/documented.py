@@ -34,6 +34,11 @@ RARE_CASES: Final = {
         "Kafka: stays in the ISR, where it can end or cancel a reassignment, and keeps eligible replicas from "
         "leading. Quorate: leaves the ISR with the partition's next change."
     ),
+    "successor of a leader that changes the ISR in a failed directory": (
+        "Both elect the same replica. Kafka: it is RECOVERING even if it was eligible, and RECOVERED even after an "
+        "unclean election if the request ends the former leader's recovery. Quorate: it is RECOVERING only if it "
+        "was neither in sync nor eligible."
+    ),
     "inactive broker in the ISR of an offline partition, after a cancelled reassignment": (
         "Kafka: stays in the ISR, and counts for the end of a reassignment. Quorate: becomes an eligible "
         "leader replica at the partition's next change, or at a controller failover."

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from quorate.metadata.records import NO_LEADER
+from quorate.metadata.records import NO_LEADER, RECOVERING
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.effects import Effect
 from tests.e2e.differential.rules.rule import (
@@ -107,6 +107,16 @@ def _one_side_replaces_failed_leader(difference: Difference) -> bool:
         difference.ours["leader"],
         difference.theirs["leader"],
     )
+
+
+@RULES.add("successor of a leader that changes the ISR in a failed directory", Effect.RECOVERY)
+def _successor_recovers_only_if_incomplete(difference: Difference) -> bool:
+    before, ours = difference.before, difference.ours
+    if difference.event.name != "AlterPartition" or not difference.was_offline(before.leader):
+        return False
+    is_complete = ours["leader"] in (*before.isr, *before.eligible_leader_replicas)
+    is_replaced = ours["leader"] not in (before.leader, NO_LEADER)
+    return is_replaced and (ours["leader_recovery_state"] == RECOVERING) != is_complete
 
 
 @RULES.add(_MISSING, Effect.ONLY_QUORATE_LEADS, Effect.OTHER_LEADER, *LISTS, Effect.EPOCHS)
