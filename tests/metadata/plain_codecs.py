@@ -124,8 +124,6 @@ def _pack(head: tuple[int, ...], present: Any, absent: Any, source: Any) -> list
     return [*head, *[converter.pack(getattr(source, name)) for name, converter in present]]
 
 
-def _unpack(
-    record_class: Any, head: tuple[int, ...], present: Any, _absent: Any, row: tuple[Any, ...]
-) -> Any:
+def _unpack(record_class: Any, head: tuple[int, ...], present: Any, row: tuple[Any, ...]) -> Any:
     values = {name: one.unpack(value) for (name, one), value in zip(present, row[len(head) :], strict=True)}
     return record_class(version=head[1], **values) if head else record_class(**values)

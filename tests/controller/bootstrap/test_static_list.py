@@ -144,7 +144,9 @@ async def test_a_single_voter_leads_and_the_commands_warn_when_the_quorum_outgro
         await run_playbook(cluster, 2, "-N", settings={KEY: "", SERVERS: str(cluster.addresses[1])})
         await cluster.until_listening(2)
 
-        added = await command(cluster, "quorum", "add-controller", 2)
+        with trio.fail_after(60):  # until the new controller has registered and caught up
+            while (added := await command(cluster, "quorum", "add-controller", 2)).code:
+                await trio.lowlevel.checkpoint()
         health = await command(cluster, "cluster", "health")
 
     for ran in (added.checked(), health):
