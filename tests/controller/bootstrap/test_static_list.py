@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.controller.advertised_hosts import advertised_endpoints, with_listed_address
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.files import RealFiles
@@ -143,10 +144,11 @@ async def test_a_single_voter_leads_and_the_commands_warn_when_the_quorum_outgro
         assert "omits" not in (await command(cluster, "cluster", "health")).output
         await run_playbook(cluster, 2, "-N", settings={KEY: "", SERVERS: str(cluster.addresses[1])})
         await cluster.until_listening(2)
-
-        with trio.fail_after(60):  # until the new controller has registered and caught up
-            while (added := await command(cluster, "quorum", "add-controller", 2)).code:
+        with trio.fail_after(60):
+            while 2 not in (node.broker_id for node in (await cluster.call(1, LIST_CONTROLLERS)).brokers):
                 await trio.lowlevel.checkpoint()
+
+        added = await command(cluster, "quorum", "add-controller", 2)
         health = await command(cluster, "cluster", "health")
 
     for ran in (added.checked(), health):
