@@ -7,7 +7,7 @@ PYTEST_DONT_REWRITE: otherwise pytest, which loads our plugin, warns if this pac
 
 import importlib
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
 
 __all__ = [
     # locks and elections

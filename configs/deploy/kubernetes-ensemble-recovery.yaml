@@ -38,7 +38,7 @@ spec:
       resources:
         requests: {cpu: 500m, memory: 2Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -57,7 +57,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 4Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -105,7 +105,7 @@ spec:
       resources:
         requests: {cpu: 500m, memory: 2Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -124,7 +124,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 4Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -172,7 +172,7 @@ spec:
       resources:
         requests: {cpu: 500m, memory: 2Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -191,7 +191,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 4Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

@@ -173,7 +173,7 @@ spec:
           resources:
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}
-          image: quorate:0.10.0
+          image: quorate:0.11.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -196,7 +196,7 @@ spec:
           resources:
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}
-          image: quorate:0.10.0
+          image: quorate:0.11.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -212,7 +212,7 @@ spec:
           resources:
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}
-          image: quorate:0.10.0
+          image: quorate:0.11.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -233,7 +233,7 @@ spec:
           resources:
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}
-          image: quorate:0.10.0
+          image: quorate:0.11.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -53,7 +53,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -116,7 +116,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -179,7 +179,7 @@ spec:
       resources:
         requests: {cpu: 250m, memory: 1Gi}
         limits: {memory: 2Gi}
-      image: quorate:0.10.0
+      image: quorate:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

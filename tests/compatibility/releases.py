@@ -21,6 +21,7 @@ COMMITS: Final = {
     "0.7.0": "9e7bcc3",
     "0.8.0": "ea72297",
     "0.9.0": "c2a6581",
+    "0.10.0": "e7f0b92",
 }
 """Oldest first. Two releases had the number 0.1.0."""
 RELEASES: Final = tuple(COMMITS)

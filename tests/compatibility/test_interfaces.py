@@ -52,7 +52,7 @@ def test_downgrade_names_exactly_the_own_keys_that_the_previous_release_lacks(pr
     today = interfaces.keys(ROOT) | {"quorate.future.key"}
     lacking = {key for key in today - interfaces.keys(previous) if key.startswith("quorate.")}
 
-    assert set(filter(earlier_releases.RELEASES[name].rejects, today)) == lacking | {"ssl.cipher.suites"}
+    assert set(filter(earlier_releases.RELEASES[name].rejects, today)) == lacking
 
 
 def _name(kind, entry):

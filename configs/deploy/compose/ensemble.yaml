@@ -2,7 +2,7 @@
 name: quorate-ensemble
 
 x-member: &member
-  image: quorate:0.10.0
+  image: quorate:0.11.0
   restart: unless-stopped
   stop_grace_period: 45s
   read_only: true

@@ -8,7 +8,7 @@ x-cluster: &cluster
   KAFKA_MIN_INSYNC_REPLICAS: 2
 
 x-controller: &controller
-  image: quorate:0.10.0
+  image: quorate:0.11.0
   restart: unless-stopped
   stop_grace_period: 45s
   read_only: true

@@ -5,7 +5,6 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.configs.keys import base_name
 from quorate.server.config.settings import OWN_PREFIX
 
 _PREVIOUS_KEYS: Final = """
@@ -28,15 +27,11 @@ class Release:
     commit: str
     own_keys: str
     """The `quorate.*` keys that it uses or ignores, without the prefix, separated by white space."""
-    refused_keys: tuple[str, ...] = ()
-    """The Kafka keys that stop it unless they are empty, with or without a listener's prefix."""
 
-    def rejects(self, key: str, *, is_empty: bool = False) -> bool:
+    def rejects(self, key: str) -> bool:
         """Tells whether a node of this release refuses to start with a key that the current release accepts."""
-        if base_name(key) in self.refused_keys:
-            return not is_empty
         return key.startswith(OWN_PREFIX) and key.removeprefix(OWN_PREFIX) not in self.own_keys.split()
 
 
-PREVIOUS: Final = Release("0.9.0", "c2a6581", _PREVIOUS_KEYS, ("ssl.cipher.suites",))
+PREVIOUS: Final = Release("0.10.0", "e7f0b92", _PREVIOUS_KEYS)
 RELEASES: Final[Mapping[str, Release]] = {PREVIOUS.number: PREVIOUS, PREVIOUS.commit: PREVIOUS}
