@@ -19,7 +19,7 @@ PLACEHOLDERS = {
     r"\$ID|\bEPOCH\b": "1",
     r"\$KAFKA\b|HOST:PORT": "host:9092",
     r"\$VOTERS": f"1@host:9093:{UUID}",
-    r"\b(CLUSTER_)?ID\b|DIR1,…": UUID,
+    r"\$?\b(CLUSTER_)?ID\b|DIR1,…": UUID,
     r" \.\.\. ": f" --cluster-id {UUID} ",
 }
 
