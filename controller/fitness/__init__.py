@@ -8,4 +8,6 @@ entry.py        keeps untested addresses out of its entry
 entry_watch.py  applies those rules while it runs
 probes.py       connects to brokers, and to this controller's own addresses
 watch.py        runs the requests and probes
+
+`broker_connections` records how the brokers are connected to the leader, and reports those that do not fetch.
 """
