@@ -24,7 +24,7 @@ from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.printable import concatenated
 from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 from quorate.procedures.backups.backup import Backup, replay_backup
-from quorate.procedures.backups.rotation import Rotation
+from quorate.procedures.backups.rotation import OldBackups, Rotated, Rotation
 from quorate.procedures.backups.source import ReadState, read_directory, read_from_leader
 from quorate.procedures.backups.tree_backup import TreeBackup, replay_tree_backup
 
@@ -102,13 +102,15 @@ def rotate(
     """Adds a backup to a folder, and removes old ones.
 
     Run it on a schedule. Saves NAME-TIME.backup as `save` does, and writes its time to NAME.prom for Prometheus.
-    It removes only backups that the new one supersedes, and nothing if it fails. See docs/deploy.md.
+    It removes only backups of the same history that the new one supersedes, and nothing if it fails. Backups of other
+    clusters, or from before a restore, do not count toward --keep. See docs/deploy.md.
     """
     printer, common = context
     rotation = Rotation(folder, name, wall_ms())
     if dry_run:
-        removals = [f"remove {old}, if the new backup supersedes it" for old in rotation.beyond(keep)]
-        show_dry_run(printer, Impact(targets=[f"save {rotation.path}", *removals]))
+        with printer.progress("Reading the log"):
+            history = _read_with_fallback(printer, common, directory).history
+        show_dry_run(printer, _rotation_impact(rotation.path, rotation.old_backups(history, keep)))
         return
     with printer.progress("Reading the log"), rotation.storing() as path:
         state = _read_with_fallback(printer, common, directory)
@@ -116,23 +118,46 @@ def rotate(
     printer.warn(_warnings(state))
     rotation.write_metrics(written)
     cleanup = rotation.remove_old(written, keep)
-    if cleanup.spared:
-        spared = (
-            f"kept {plural(len(cleanup.spared), 'more file')} that the new backup does not supersede, up to "
-            f"{cleanup.spared[0]}: of another cluster id, with a longer log, over twice its size, "
-            "confirmed by a majority while the new backup is not, or unreadable"
-        )
-        printer.warn([spared])
+    printer.warn(_rotation_warnings(cleanup))
     printer.show(
         {
             **_document(rotation.path, written),
             "removed": [str(path) for path in cleanup.removed],
-            "spared": [str(path) for path in cleanup.spared],
+            "spared": [str(path) for path in (*cleanup.spared, *cleanup.of_other_histories)],
+            "other_histories": [str(path) for path in cleanup.of_other_histories],
         },
         f"Saved         {rotation.path}",
         *written.lines(),
         *(f"Removed       {path}" for path in cleanup.removed),
+        *(f"Kept          {path}, which belongs to another history" for path in cleanup.of_other_histories),
     )
+
+
+def _rotation_impact(new: pathlib.Path, old: OldBackups) -> Impact:
+    return Impact(
+        targets=[
+            f"save {new}",
+            *(f"remove {path}, if the new backup supersedes it" for path in old.due),
+            *(f"keep {path}, which belongs to another history" for path in old.of_other_histories),
+        ]
+    )
+
+
+def _rotation_warnings(cleanup: Rotated) -> list[str]:
+    warnings = []
+    if cleanup.spared:
+        warnings.append(
+            f"kept {plural(len(cleanup.spared), 'more file')} that the new backup does not supersede, up to "
+            f"{cleanup.spared[0]}: with a longer log, over twice its size, "
+            "confirmed by a majority while the new backup is not, or unreadable"
+        )
+    if cleanup.of_other_histories:
+        warnings.append(
+            f"kept {plural(len(cleanup.of_other_histories), 'backup')} of another cluster, or from before a "
+            f"format, restore or recovery of this one, up to {cleanup.of_other_histories[0]}. "
+            "Such backups do not count toward --keep, so delete them when nobody needs them"
+        )
+    return warnings
 
 
 def _read_cluster(printer: Printer, common: dict[str, Any]) -> ReadState:

@@ -6,7 +6,8 @@ A backup is a line of JSON that describes it, followed by a snapshot in format 1
 
 That of an ensemble also has `"state": "zookeeper"`. The SHA-256 is that of the snapshot's bytes. The snapshot's footer
 has another checksum, and the digest is that of the replayed records. A backup is valid if all three match.
-`"leader_confirmed"` and `"may_have_uncommitted"` are optional.
+`"leader_confirmed"`, `"may_have_uncommitted"` and `"history_id"` are optional. Every release ignores the keys that it
+does not know, so a new one needs no new format.
 """
 
 import contextlib
@@ -32,8 +33,24 @@ _FORMAT_KEY: Final = "quorate_backup"
 _STATE: Final = "state"
 _CONFIRMED: Final = "leader_confirmed"
 _UNCOMMITTED: Final = "may_have_uncommitted"
+_HISTORY_ID: Final = "history_id"
 _ENSEMBLE_STATE: Final = "zookeeper"
 _MAX_HEADER_BYTES: Final = 64 * 1024
+
+
+@attrs.frozen(kw_only=True)
+class History:
+    """Identifies the log from which a backup was taken. Each format, restore or recovery begins another history."""
+
+    cluster_id: str
+    is_of_ensemble: bool
+    history_id: int | None
+
+    def differs_from(self, other: History) -> bool:
+        """Tells whether the two are certainly different logs. An unknown history id matches any."""
+        if (self.cluster_id, self.is_of_ensemble) != (other.cluster_id, other.is_of_ensemble):
+            return True
+        return None not in (self.history_id, other.history_id) and self.history_id != other.history_id
 
 
 @attrs.frozen(kw_only=True)
@@ -49,6 +66,17 @@ class BackupHeader:
     """Whether the backup has every write acknowledged before it began, or None if the file does not say."""
     may_have_uncommitted: bool = False
     """Whether it was read from a log whose last records the quorum may have dropped."""
+    history_id: int | None = None
+    """The log's history id (`raft.core.safeguards.history_ids`), which tells apart quorums with one cluster id.
+
+    Kafka's nodes have none, and releases before 0.11.0 did not store it.
+    """
+
+    @property
+    def history(self) -> History:
+        return History(
+            cluster_id=self.cluster_id, is_of_ensemble=self.is_of_ensemble, history_id=self.history_id
+        )
 
     def confirmation_lines(self) -> list[str]:
         if self.leader_confirmed is None:
@@ -79,6 +107,7 @@ def backup_content(
     is_of_ensemble: bool = False,
     leader_confirmed: bool | None = None,
     may_have_uncommitted: bool = False,
+    history_id: int | None = None,
 ) -> bytes:
     """Returns the bytes of a backup file: the JSON header line, followed by the snapshot's batches."""
     pieces, sha256 = [batch.data for batch in batches], hashlib.sha256()
@@ -93,6 +122,7 @@ def backup_content(
         **({_STATE: _ENSEMBLE_STATE} if is_of_ensemble else {}),
         **({} if leader_confirmed is None else {_CONFIRMED: leader_confirmed}),
         **({_UNCOMMITTED: True} if may_have_uncommitted else {}),
+        **({} if history_id is None else {_HISTORY_ID: history_id}),
     }
     return b"".join([json.dumps(header).encode(), b"\n", *pieces])
 
@@ -165,6 +195,9 @@ def _parse_header(path: pathlib.Path, line: bytes) -> BackupHeader:
         raise _invalid_backup(path, "its header line has no valid cluster_id")
     if {type(snapshot_id.offset), type(snapshot_id.epoch)} != {int}:
         raise _invalid_backup(path, "its header line has no valid snapshot_id")
+    history_id = header.get(_HISTORY_ID)
+    if history_id is not None and type(history_id) is not int:
+        raise _invalid_backup(path, "its header line has no valid history_id")
     return BackupHeader(
         cluster_id=cluster_id,
         snapshot_id=snapshot_id,
@@ -173,6 +206,7 @@ def _parse_header(path: pathlib.Path, line: bytes) -> BackupHeader:
         is_of_ensemble=header.get(_STATE) == _ENSEMBLE_STATE,
         leader_confirmed=header[_CONFIRMED] is True if _CONFIRMED in header else None,
         may_have_uncommitted=header.get(_UNCOMMITTED) is True,
+        history_id=history_id,
     )
 
 

@@ -72,6 +72,7 @@ def write_backup(
     leader_confirmed: bool | None = None,
     *,
     may_have_uncommitted: bool = False,
+    history_id: int | None = None,
 ) -> Backup:
     """Writes the backup of an image, then reads it back and verifies it.
 
@@ -79,7 +80,12 @@ def write_backup(
         Refused: the file exists, or the written file differs from the image.
     """
     content = backup_bytes(
-        cluster_id, image, voters, leader_confirmed, may_have_uncommitted=may_have_uncommitted
+        cluster_id,
+        image,
+        voters,
+        leader_confirmed,
+        may_have_uncommitted=may_have_uncommitted,
+        history_id=history_id,
     )
     write_backup_file(path, content)
     return read_backup(path)
@@ -92,6 +98,7 @@ def backup_bytes(
     leader_confirmed: bool | None = None,
     *,
     may_have_uncommitted: bool = False,
+    history_id: int | None = None,
 ) -> bytes:
     """The content of a backup file."""
     snapshot_id = OffsetAndEpoch(Offset(image.offset + 1), Epoch(image.provenance.epoch))
@@ -102,6 +109,7 @@ def backup_bytes(
         digest(image).hex(),
         leader_confirmed=leader_confirmed,
         may_have_uncommitted=may_have_uncommitted,
+        history_id=history_id,
     )
 
 

@@ -2,18 +2,21 @@
 
 Safety rule: a backup is removed only after a verified one has been stored that supersedes it. Otherwise a cluster that
 has lost its data, and runs on empty, would push out the very backups that are needed to restore it.
+
+Clusters may share a folder, a name and even a cluster id. So a run counts and removes only the backups of its own
+history. Where a history id is missing, only offsets, epochs and sizes can show that a backup belongs to another one.
 """
 
 import contextlib
 import datetime
 import pathlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import attrs
 
-from quorate.disks.metadata_logs.backup_file import BackupHeader, check_is_new, read_backup_header
+from quorate.disks.metadata_logs.backup_file import BackupHeader, History, check_is_new, read_backup_header
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.metadata.path_checks import is_dir, is_file
@@ -32,12 +35,23 @@ class Rotated:
 
     removed: tuple[pathlib.Path, ...]
     spared: tuple[pathlib.Path, ...]
-    """The backups that were due for removal, but that the new backup does not supersede."""
+    """The backups that were due for removal but that the new backup does not supersede, and unreadable files."""
+    of_other_histories: tuple[pathlib.Path, ...]
+
+
+@attrs.frozen(kw_only=True)
+class OldBackups:
+    """The files that a rotation finds besides the backups that `--keep` covers, each newest first."""
+
+    due: Mapping[pathlib.Path, BackupHeader]
+    """The backups that may be removed if the new one supersedes them."""
+    of_other_histories: tuple[pathlib.Path, ...]
+    unreadable: tuple[pathlib.Path, ...]
 
 
 def supersedes(new: BackupHeader, old: BackupHeader) -> bool:
     """Whether the new backup continues the history of the old one, and is at least as reliable."""
-    if (new.cluster_id, new.is_of_ensemble) != (old.cluster_id, old.is_of_ensemble):
+    if new.history.differs_from(old.history):
         return False
     if old.leader_confirmed and not new.leader_confirmed:
         return False
@@ -47,7 +61,8 @@ def supersedes(new: BackupHeader, old: BackupHeader) -> bool:
 def _has_shrunk(new: pathlib.Path, old: pathlib.Path) -> bool:
     """Returns whether the new backup is less than half the size of the old one.
 
-    Offsets cannot detect reformatted controllers: they keep the cluster id, and even an idle log grows.
+    Without history ids, nothing else detects reformatted controllers: they keep the cluster id, and even an idle log
+    grows. With them, it still keeps the last backups from before a mass deletion.
     """
     return 2 * new.stat().st_size < old.stat().st_size
 
@@ -87,25 +102,47 @@ class Rotation:
         finally:
             self._remove_unfinished()
 
-    def beyond(self, keep: int) -> list[pathlib.Path]:
-        """Returns the backups that are old enough to go once the new one is stored."""
-        older = [path for path in self._files(r"\.backup") if path != self.path]
-        return older[keep - 1 :]
+    def old_backups(self, history: History, keep: int) -> OldBackups:
+        """Classifies the earlier files. Only the readable backups that may be of this history count toward `keep`."""
+        own: list[tuple[pathlib.Path, BackupHeader]] = []
+        others, unreadable = [], []
+        for path in self._files(r"\.backup"):
+            if path == self.path:
+                continue
+            try:
+                header = read_backup_header(path)
+            except FileNotFoundError:
+                continue  # a concurrent run has removed it
+            except Refused, OSError:
+                unreadable.append(path)
+                continue
+            if history.differs_from(header.history):
+                others.append(path)
+            else:
+                own.append((path, header))
+        return OldBackups(
+            due=dict(own[keep - 1 :]), of_other_histories=tuple(others), unreadable=tuple(unreadable)
+        )
 
     def remove_old(self, new: BackupHeader, keep: int) -> Rotated:
-        """Keeps the new backup and the `keep - 1` before it."""
-        removed, spared = [], []
-        for path in self.beyond(keep):
+        """Keeps the new backup and the `keep - 1` of its history before it."""
+        old = self.old_backups(new.history, keep)
+        removed, spared = [], [*old.unreadable]
+        for path, header in old.due.items():
             try:
-                is_removable = supersedes(new, read_backup_header(path)) and not _has_shrunk(self.path, path)
-            except Refused, OSError:
+                is_removable = supersedes(new, header) and not _has_shrunk(self.path, path)
+            except OSError:
                 is_removable = False
             if is_removable:
                 path.unlink(missing_ok=True)
                 removed.append(path)
             else:
                 spared.append(path)
-        return Rotated(removed=tuple(removed), spared=tuple(spared))
+        return Rotated(
+            removed=tuple(removed),
+            spared=tuple(sorted(spared, reverse=True)),
+            of_other_histories=old.of_other_histories,
+        )
 
     def write_metrics(self, new: BackupHeader) -> None:
         """Writes NAME.prom for the textfile collector of the node exporter, which runs as another user."""

@@ -19,6 +19,7 @@ from quorate.admin.client.session import Session
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.cluster.log_leader import Leader, find_leader
+from quorate.disks.metadata_logs.backup_file import History
 from quorate.disks.metadata_logs.member_log import TreeBuilder, salvaged_tree
 from quorate.disks.metadata_logs.offline_log import read_consistently
 from quorate.disks.metadata_logs.salvage import Salvage, cluster_unknown, salvage
@@ -44,16 +45,24 @@ class ReadState:
     """An image or a tree that is ready to be written."""
 
     cluster_id: str
+    history_id: int | None
     builder: ImageBuilder | TreeBuilder
     voters: VoterSet
     leader_confirmed: bool
     may_have_uncommitted: bool = False
     damage: tuple[str, ...] = ()
 
+    @property
+    def history(self) -> History:
+        is_of_ensemble = isinstance(self.builder, TreeBuilder)
+        return History(cluster_id=self.cluster_id, is_of_ensemble=is_of_ensemble, history_id=self.history_id)
+
     def write(self, path: pathlib.Path) -> Backup | TreeBackup:
         """Writes a new backup file, then reads it back and verifies it."""
         if isinstance(self.builder, TreeBuilder):
-            return write_tree_backup(path, self.cluster_id, self.builder, self.leader_confirmed)
+            return write_tree_backup(
+                path, self.cluster_id, self.builder, self.leader_confirmed, history_id=self.history_id
+            )
         voters = self.voters.record() if len(self.voters) else None
         return write_backup(
             path,
@@ -62,6 +71,7 @@ class ReadState:
             voters,
             self.leader_confirmed,
             may_have_uncommitted=self.may_have_uncommitted,
+            history_id=self.history_id,
         )
 
 
@@ -96,6 +106,7 @@ def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState
     )  # all but a lightweight broker
     return ReadState(
         cluster_id=cluster_id,
+        history_id=None if info.election is None else info.election.history_id,
         builder=builder,
         voters=info.voters if info.kraft_version else VoterSet.empty(),
         leader_confirmed=is_own_majority and info.process is not None,  # a stopped one may be an old copy
@@ -115,6 +126,7 @@ async def read_from_leader(session: Session) -> ReadState:
     is_confirmed = leader is not None and await replay.catch_up(leader)
     return ReadState(
         cluster_id=cluster_id,
+        history_id=replay.history_id,
         builder=replay.builder,
         voters=replay.history.last,
         leader_confirmed=is_confirmed,
@@ -139,10 +151,29 @@ class _Replay:
         self._log = log
         self.builder: ImageBuilder | TreeBuilder = ImageBuilder()
         self.history = VoterHistory()
+        self.history_id: int | None = None
 
     async def read_to_end(self) -> None:
         while (piece := await self._log.next(wait=False)) is not None:
             self._add(piece)
+        self._note_history_id()
+
+    def _note_history_id(self) -> None:
+        """Takes the history id from the leader's last response. A Kafka leader reports none.
+
+        Raises:
+            Refused: an earlier leader reported another id, so the state may be a mixture of two logs.
+        """
+        reported = None if self._log.identity is None else self._log.identity.history_id
+        if reported is None:
+            return
+        if self.history_id not in (None, reported):
+            raise Refused(
+                "Two different quorums with the same cluster id have responded.",
+                why=f"one has the history id {self.history_id}, and the other has {reported}",
+                remedy="name the nodes of only one quorum in --bootstrap, and repeat the command",
+            )
+        self.history_id = reported
 
     async def catch_up(self, leader: Leader) -> bool:
         """Reads on from this leader. Returns whether the state has all that it and its predecessors had committed."""
@@ -154,6 +185,7 @@ class _Replay:
         return end.epoch >= leader.epoch and end.offset >= leader.high_watermark
 
     def _add(self, piece: LoadedSnapshot | RecordBatch) -> None:
+        self._note_history_id()
         if self._log.is_ensemble and isinstance(self.builder, ImageBuilder):
             self.builder = TreeBuilder()
         if isinstance(piece, LoadedSnapshot):

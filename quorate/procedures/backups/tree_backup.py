@@ -74,7 +74,12 @@ class TreeBackup(BackupFile):
 
 
 def write_tree_backup(
-    path: pathlib.Path, cluster_id: str, tree: TreeBuilder, leader_confirmed: bool | None = None
+    path: pathlib.Path,
+    cluster_id: str,
+    tree: TreeBuilder,
+    leader_confirmed: bool | None = None,
+    *,
+    history_id: int | None = None,
 ) -> TreeBackup:
     """Writes a backup, then reads it back and verifies it. It empties `tree`, so that only one tree is in memory.
 
@@ -93,6 +98,7 @@ def write_tree_backup(
             tree.digest(),
             is_of_ensemble=True,
             leader_confirmed=leader_confirmed,
+            history_id=history_id,
         ),
     )
     tree.state = ServerState()

@@ -5,6 +5,7 @@ import json
 import random
 import shutil
 
+import attrs
 import pytest
 
 from quorate.cli.commands import snapshot
@@ -14,6 +15,7 @@ from quorate.metadata.records import NoOpRecord
 from quorate.procedures.backups import backup
 from quorate.procedures.backups.rotation import Rotation
 from quorate.raft.log.identity import DirectoryLock
+from quorate.raft.log.quorum_state_file import QuorumStateFile
 from tests.cli.commands.documented_json import check_documented
 from tests.controller.cluster_state import ClusterState
 from tests.disks.directories import BATCHES, WALL_MS, Disk
@@ -51,6 +53,13 @@ def stored(folder):
     return sorted(map(str, folder.glob("*.backup")))
 
 
+def with_history(path, history_id, **options):
+    disk = Disk(path, **options)
+    elections = QuorumStateFile(RealFiles(), path)
+    elections.write(attrs.evolve(elections.read(), history_id=history_id))
+    return disk
+
+
 def test_rotation_keeps_the_newest_backups_and_records_the_last_time(rotate, disk, folder):
     runs = [rotate(disk, keep=3) for _ in range(5)]
 
@@ -67,6 +76,60 @@ def test_a_dry_run_names_the_backup_that_may_go_and_changes_nothing(rotate, disk
 
     assert f"remove {old}" in str(rotate(disk, "--dry-run"))
     assert stored(folder) == before
+
+
+@pytest.mark.parametrize("other", [{"history_id": 2}, {"history_id": 1, "cluster_id": "another"}])
+def test_backups_of_another_history_are_named_and_neither_removed_nor_counted(
+    rotate, folder, tmp_path, other
+):
+    first, second = with_history(tmp_path / "first", 1), with_history(tmp_path / "second", **other)
+    files = [rotate(disk, keep=2)["file"] for disk in (second, first, first, second)]
+    others = [files[3], files[0]]
+
+    would = rotate(first, "--dry-run", keep=2)["would"]
+    last = rotate(first, keep=2)
+
+    assert (last["removed"], last["other_histories"], last["spared"]) == ([files[1]], others, others)
+    assert stored(folder) == [files[0], files[2], files[3], last["file"]]
+    assert [text.split(",")[0] for text in would[1:]] == [
+        f"remove {files[1]}",
+        *(f"keep {path}" for path in others),
+    ]
+
+
+def test_the_text_names_each_backup_of_another_history(rotate, folder, tmp_path, capsys):
+    other = with_history(tmp_path / "other", 1)
+    files = [rotate(other, keep=2)["file"] for _ in range(2)]
+    own = with_history(tmp_path / "own", 2)
+
+    assert main(["snapshot", "rotate", str(folder), "--keep=1", f"--fallback-directory={own.path}"]) == 0
+
+    printed = capsys.readouterr()
+    assert all(f"{path}, which belongs to another history" in printed.out for path in files)
+    assert "kept 2 backups of another cluster" in printed.err
+
+
+@pytest.mark.parametrize(("old_id", "new_id"), [(1, 1), (None, 1), (1, None)])
+@pytest.mark.parametrize(("new_batches", "is_removed"), [(BATCHES, True), (BATCHES[:-1], False)])
+def test_offsets_decide_if_the_history_ids_do_not_differ(
+    rotate, tmp_path, old_id, new_id, new_batches, is_removed
+):
+    old = rotate(with_history(tmp_path / "old", old_id))["file"]
+
+    last = rotate(with_history(tmp_path / "new", new_id, batches=new_batches))
+
+    assert (last["removed" if is_removed else "spared"], last["other_histories"]) == ([old], [])
+
+
+def test_a_file_with_a_garbled_history_id_is_spared_and_does_not_count(rotate, folder, tmp_path):
+    disk = with_history(tmp_path / "node", 1)
+    good, garbled = (rotate(disk, keep=2)["file"] for _ in range(2))
+    path = folder / garbled
+    path.write_bytes(path.read_bytes().replace(b'"history_id": 1', b'"history_id": []'))
+
+    last = rotate(disk, keep=2)
+
+    assert (stored(folder), last["spared"]) == ([good, garbled, last["file"]], [garbled])
 
 
 def test_rotation_leaves_foreign_and_later_files(rotate, disk, folder):
