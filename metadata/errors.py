@@ -190,14 +190,27 @@ class LogReverted(InvariantViolated):
 
 
 class UnreadableLog(ExplainedError, ValueError):
-    """The base of the errors of decoding and replaying records."""
+    """The base of the errors of decoding and replaying records.
 
-    def __init__(self, why: str) -> None:
+    `why` may quote a record's values, and so a secret. `record_type` names only its type, if that is known.
+    """
+
+    def __init__(self, why: str, *, record_type: str | None = None) -> None:
         remedy = (
             "if a later release of Kafka or Quorate wrote it, use a later release of Quorate; "
             "otherwise read another node's copy"
         )
         super().__init__("The metadata log cannot be read.", why=why, remedy=remedy, brief=why)
+        self.record_type = record_type
+
+
+def record_type_of(error: BaseException | None) -> str | None:
+    """Returns the `record_type` of the `UnreadableLog` that has caused an error, directly or indirectly."""
+    while error is not None:
+        if isinstance(error, UnreadableLog) and error.record_type is not None:
+            return error.record_type
+        error = error.__cause__
+    return None
 
 
 class RemoteProtocolError(ExplainedError):

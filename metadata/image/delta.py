@@ -111,12 +111,14 @@ class MetadataDelta:
             raise ReplayError(
                 _with_offset(
                     offset, f"the metadata image cannot replay a record of type {type(record).__name__}"
-                )
+                ),
+                record_type=type(record).__name__,
             )
         try:
             interpret(self, record)
         except ReplayError as error:
-            raise ReplayError(_with_offset(offset, str(error))) from None
+            record_type = None if isinstance(record, Run) else type(record).__name__
+            raise ReplayError(_with_offset(offset, str(error)), record_type=record_type) from None
 
     def replay_all(self, records: Iterable[AnyRecord | Run], base_offset: int | None = None) -> None:
         """Replays records. `base_offset` is the offset of the first one, for error messages.

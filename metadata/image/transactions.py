@@ -54,10 +54,13 @@ class TransactionReader:
                 continue
             if marker == "begin" and self.began_at is not None:
                 raise ReplayError(
-                    f"offset {offset}: {record} inside the transaction that began at {self.began_at}"
+                    f"offset {offset}: {record} inside the transaction that began at {self.began_at}",
+                    record_type=type(record).__name__,
                 )
             if marker != "begin" and self.began_at is None:
-                raise ReplayError(f"offset {offset}: {record} outside of any transaction")
+                raise ReplayError(
+                    f"offset {offset}: {record} outside of any transaction", record_type=type(record).__name__
+                )
             if data_records:
                 yield "visible" if marker == "begin" else "held", first, offset - 1, data_records
             self.began_at = offset if marker == "begin" else None

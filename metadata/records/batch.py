@@ -147,7 +147,8 @@ class RecordBatch:
         kind = "control" if self.is_control else "data"
         return MalformedRecord(
             f"the {kind} batch at {self.base_offset} holds a {type(record).__name__} "
-            f"at offset {self.base_offset + index}"
+            f"at offset {self.base_offset + index}",
+            record_type=type(record).__name__,
         )
 
     @classmethod

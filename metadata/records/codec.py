@@ -160,10 +160,12 @@ def _unpack(row: Any) -> AnyRecord:
         raise MalformedRecord(f"a record is an array that begins with its type and version, not {row!r:.50}")
     form = FORMS.get(row[:2])
     if form is None:
-        raise MalformedRecord(f"unknown record: type {row[0]} version {row[1]}")
+        unknown = f"unknown record: type {row[0]} version {row[1]}"
+        raise MalformedRecord(unknown, record_type=unknown)
     try:
         return cast(AnyRecord, form.unpack(row))
     except InvalidValue as e:
+        name = form.record_class.__name__
         raise MalformedRecord(
-            f"{form.record_class.__name__} version {row[1]}: {form.why_not_unpacked(row, e)}"
+            f"{name} version {row[1]}: {form.why_not_unpacked(row, e)}", record_type=name
         ) from None

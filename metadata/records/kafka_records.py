@@ -311,7 +311,8 @@ def decode_record(value: bytes) -> AnyDataRecord:
     frame, api_key, version = reader.varint(), reader.varint(), reader.varint()
     record_class = DATA_RECORDS.get(api_key)
     if frame != FRAME_VERSION or record_class is None or not record_class.in_kafka:
-        raise MalformedRecord(f"unknown record: frame {frame} api key {api_key} version {version}")
+        unknown = f"unknown record: frame {frame} api key {api_key} version {version}"
+        raise MalformedRecord(unknown, record_type=unknown)
     return cast(AnyDataRecord, _decode(record_class, version, reader))
 
 
@@ -337,13 +338,13 @@ def decode_control(key: bytes, value: bytes) -> ControlRecord:
 
 
 def _decode(record_class: type[Record], version: int, reader: _Reader) -> Record:
-    body = _BODIES.get((record_class.type_number, version))
+    name, body = record_class.__name__, _BODIES.get((record_class.type_number, version))
     if body is None:
-        raise MalformedRecord(f"{record_class.__name__} has no version {version}")
+        raise MalformedRecord(f"{name} has no version {version}", record_type=name)
     try:
         field_values = body.read(reader)
     except UnicodeDecodeError as e:
-        raise MalformedRecord(f"{record_class.__name__} version {version}: {e}") from e
+        raise MalformedRecord(f"{name} version {version}: {e}", record_type=name) from e
     reader.finish()
     return record_class(version=version, **field_values)
 

@@ -7,7 +7,6 @@ One thread may add batches while others read a `Window`.
 
 import bisect
 import contextlib
-import re
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence, Set
 from functools import cached_property
 from typing import Final
@@ -21,7 +20,7 @@ from quorate.history.state import Quorum, State, advance, first_state
 from quorate.history.subjects import Subject, names_token
 from quorate.metadata import records as r
 from quorate.metadata.command_errors import Refused, WrongUsage
-from quorate.metadata.errors import CannotReplay
+from quorate.metadata.errors import CannotReplay, record_type_of
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import Provenance
@@ -38,7 +37,6 @@ from quorate.metadata.records.redaction import redacted_id, without_secrets
 _Records = Sequence[tuple[int, r.AnyRecord | Run]]
 """Records with their offsets. A run of partition records has the offset of its first."""
 
-_UNKNOWN_RECORD: Final = re.compile(r"unknown record: (frame \d+ api key|type) -?\d+ version -?\d+$")
 _STEP_BYTES: Final = 300
 """The size of a `Step` without its state and its changes."""
 
@@ -297,9 +295,9 @@ def explaining_errors(end_offset: Callable[[], int]) -> Iterator[None]:
         cause = error.__cause__ if isinstance(error, CannotReplay) else error
         if isinstance(cause, ReplayError):
             why = str(cause)
-        else:  # the rest of the text about a malformed record may quote a secret
-            unknown = _UNKNOWN_RECORD.search(str(cause))
-            why = "a record is damaged, or of a newer release" + (f" ({unknown[0]})" if unknown else "")
+        else:  # the text about a malformed record may quote a secret
+            record_type = record_type_of(cause)
+            why = "a record is damaged, or of a newer release" + (f" ({record_type})" if record_type else "")
         raise Refused(
             f"The log cannot be read beyond offset {end_offset()}.",
             why=why,

@@ -89,8 +89,16 @@ class AuthenticationFailed(ExplainedError):
 
     failure_kind = FailureKind.AUTHENTICATION_FAILED
 
-    def __init__(self, what: str, *, why: str | None = None, remedy: str | None = None) -> None:
+    def __init__(
+        self,
+        what: str,
+        *,
+        why: str | None = None,
+        remedy: str | None = None,
+        rejected_user: str | None = None,
+    ) -> None:
         super().__init__(what, why=why, remedy=remedy, brief=one_line(what, why, remedy))
+        self.rejected_user = rejected_user
 
 
 class FallsBack(AuthenticationFailed):
@@ -245,7 +253,13 @@ async def negotiate(
     except AuthenticationFailed as error:
         await trio.aclose_forcefully(stream)
         failed = ConnectAgain if isinstance(error, FallsBack) else ConnectFailed
-        raise failed(error.failure_kind, error.what, why=error.why, remedy=error.remedy) from None
+        raise failed(
+            error.failure_kind,
+            error.what,
+            why=error.why,
+            remedy=error.remedy,
+            rejected_user=error.rejected_user,
+        ) from None
     except RemoteProtocolError as error:
         await trio.aclose_forcefully(stream)
         raise ConnectFailed(

@@ -50,6 +50,8 @@ class Failure:
     written: bool
     """False: no byte of the request was sent. True: it may have been executed, or may be later."""
     text: str
+    rejected_user: str | None = None
+    """The SASL user whose credentials the other side has rejected, if that is the cause."""
 
     def __str__(self) -> str:
         return self.text
@@ -59,20 +61,30 @@ class ConnectFailed(ExplainedError):
     """Connecting failed, or the other side is not a Kafka node."""
 
     def __init__(
-        self, kind: FailureKind, what: str, *, why: str | None = None, remedy: str | None = None
+        self,
+        kind: FailureKind,
+        what: str,
+        *,
+        why: str | None = None,
+        remedy: str | None = None,
+        rejected_user: str | None = None,
     ) -> None:
         text = one_line(what, why, remedy)
         super().__init__(what, why=why, remedy=remedy, kind=kind.error_kind, brief=text)
-        self.failure = Failure(kind=kind, written=False, text=text)
+        self.failure = Failure(kind=kind, written=False, text=text, rejected_user=rejected_user)
 
     def copy(self) -> ConnectFailed:
         """Returns this error without its traceback. An error that is both stored and raised is a reference cycle."""
-        return ConnectFailed(self.failure.kind, self.what, why=self.why, remedy=self.remedy)
+        return self._with_why(self.why)
 
     def with_remark(self, sentence: str) -> ConnectFailed:
         """Returns this error with a further sentence in its reason."""
         why = sentence if self.why is None else f"{self.why}. {sentence}"
-        return ConnectFailed(self.failure.kind, self.what, why=why.rstrip("."), remedy=self.remedy)
+        return self._with_why(why.rstrip("."))
+
+    def _with_why(self, why: str | None) -> ConnectFailed:
+        kind, user = self.failure.kind, self.failure.rejected_user
+        return ConnectFailed(kind, self.what, why=why, remedy=self.remedy, rejected_user=user)
 
 
 class ConnectAgain(ConnectFailed):

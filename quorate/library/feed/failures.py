@@ -4,17 +4,15 @@ the library's public exceptions.
 The text of a failure to decode or replay a record may quote its values, and so a secret. It is never passed on.
 """
 
-import re
 import traceback
 from typing import Final
 
 from quorate.cluster.live_log import LeaderUnreachable
 from quorate.cluster.refusals import LogRefused
 from quorate.library.errors import Error, Rejected, public_error
-from quorate.metadata.errors import RemoteProtocolError, RequestRejected
+from quorate.metadata.errors import RemoteProtocolError, RequestRejected, record_type_of
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.records.batch import CorruptBatch
-from quorate.metadata.records.cbor_rows import FORMS
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import CallFailed
@@ -31,11 +29,6 @@ READ_FAILURES: Final = (
     RequestRejected,
 )
 """The errors that may be transient: another leader, or the same one later, may not cause them."""
-
-_RECORD_NAMES: Final = "|".join(sorted({form.record_class.__name__ for form in FORMS.values()}))
-_RECORD_TYPE: Final = re.compile(
-    rf"\b(?:{_RECORD_NAMES})\b|unknown record: (?:type|frame \d+ api key) \d+ version \d+"
-)
 
 
 def feed_error(failure: ExplainedError) -> Error:
@@ -61,9 +54,9 @@ def unreadable_log(why: str) -> Error:
 
 def describe_bad_record(location: str, failure: Exception) -> str:
     """Returns where a record cannot be read, and its type if the failure names that."""
-    record_type = _RECORD_TYPE.search(str(failure))
+    record_type = record_type_of(failure)
     description = f"{location} has a record that is damaged, unknown, or does not fit"
-    return description if record_type is None else f"{description} ({record_type[0]})"
+    return description if record_type is None else f"{description} ({record_type})"
 
 
 def trace_of(bug: BaseException) -> str:

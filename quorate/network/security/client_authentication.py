@@ -201,7 +201,10 @@ async def _authenticate(account: Account, send_request: _SendRequest, address: A
             why = account.quotable(response.error_message or "") or response.error_code.name.upper()
             is_retried = account.fall_back(mechanism)
             raise (FallsBack if is_retried else AuthenticationFailed)(
-                f"{address} rejected the user {account.user}", why=why, remedy=account.advice.rejected
+                f"{address} rejected the user {account.user}",
+                why=why,
+                remedy=account.advice.rejected,
+                rejected_user=account.user,
             )
         lifetime_ms = response.session_lifetime_ms
         try:

@@ -55,7 +55,7 @@ def rejected_user(session: Session, failure: Failure | None) -> str | None:
     """Returns this client's own SCRAM user if a broker has rejected it. Such a broker cannot be asked for its users."""
     security = session.broker_security
     user = security.scram_user if isinstance(security, ClientAuthenticator) else None
-    return user if user and failure and f"rejected the user {user}" in failure.text else None
+    return user if failure and failure.rejected_user == user else None
 
 
 def accepts_broker_settings(session: Session, responding: Iterable[Address]) -> bool:

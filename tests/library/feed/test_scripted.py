@@ -471,7 +471,7 @@ async def test_an_error_quotes_no_value_of_a_record(kafka, monkeypatch, caplog, 
     quotation = "ConfigRecord version 0: value is b'SECRET'"
 
     def fail(_records):
-        raise kind(quotation)
+        raise kind(quotation) if kind is KeyError else kind(quotation, record_type="ConfigRecord")
 
     monkeypatch.setattr(replay, "_without_secrets", fail)
     if in_snapshot:
@@ -485,7 +485,7 @@ async def test_an_error_quotes_no_value_of_a_record(kafka, monkeypatch, caplog, 
 
 @pytest.mark.parametrize("kind", [BadSnapshot, MalformedRecord])
 def test_the_warning_of_an_unreadable_response_quotes_no_value(kind):
-    text = str(feed_error(kind("unknown record: type 99 version 1, ('SECRET',)")))
+    text = str(feed_error(kind("any text, ('SECRET',)", record_type="type 99 version 1")))
 
     assert "type 99 version 1" in text
     assert "SECRET" not in text
