@@ -331,7 +331,7 @@ class ClientPorts:
             return NotServing(self.why_waiting)
         mode = self.mode
         if mode is None:
-            return NotServing(self._started.rivals.problem)
+            return NotServing(self._started.rivals.problem or self._started.member.why_too_few_joined)
         config = self._config
         node = self._started.node
         return Status(

@@ -18,6 +18,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
 
+from quorate.ensemble.first_service import why_too_few_joined
 from quorate.ensemble.forward import (
     MAX_ITEMS,
     Accepted,
@@ -125,8 +126,10 @@ class Leader:
         settings: MemberSettings,
         host: LeaderHost,
         rng: random.Random,
+        *,
+        is_successor: bool,
     ) -> None:
-        """`state` has all records of earlier epochs."""
+        """`state` has all records of earlier epochs. `is_successor` is true after a restore or a recovery."""
         self.epoch: Final = epoch
         self.overlay: Final = Overlay()
         self.expired = 0
@@ -136,13 +139,16 @@ class Leader:
         self._limits = settings.limits
         self._host = host
         self._rng = rng
+        self._is_successor = is_successor
         self._now_ms = host.now_ms()
         """The time at which the last turn began."""
         self._next_tick_ms = self._now_ms
         """The next turn should begin by this time. If it is much later, the process was paused."""
 
         # What waits for a job.
-        self._sessions: Final = LiveSessions(state.sessions, self._now_ms)
+        self._sessions: Final = LiveSessions(state.sessions)
+        self._have_timeouts_begun = False
+        self._begin_timeouts_once_serving()
         self.intake: Final = Intake(settings.limits, self._sessions.claim_number)
         self._handshakes: deque[Handshake] = deque()
         self._handshakes_since_write = 0
@@ -235,6 +241,7 @@ class Leader:
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         """Works on jobs for a bounded time, and returns their records as one batch."""
         self._note_stall(now_ms)
+        self._begin_timeouts_once_serving()
         self._run_jobs()
         self.intake.poll(now_ms)
         if not self._records:
@@ -261,6 +268,16 @@ class Leader:
         self._now_ms = now_ms
         if now_ms >= self._next_tick_ms:
             self._next_tick_ms = now_ms + _TICK_MS
+
+    def _begin_timeouts_once_serving(self) -> None:
+        """Lets the sessions' timeouts begin, unless a new ensemble still waits for its members.
+
+        The ephemeral znodes of a restored or imported session thus remain for a whole timeout in which clients are
+        served, however long the wait was.
+        """
+        if self._state.is_bootstrapped and not self._have_timeouts_begun:
+            self._have_timeouts_begun = True
+            self._sessions.begin_timeouts(self._now_ms)
 
     def _run_jobs(self) -> None:
         self._turn_number += 1
@@ -465,18 +482,15 @@ class Leader:
         return path not in self.overlay.nodes
 
     def _publish_voters(self, voters: VoterSet) -> Steps[None]:
-        """Writes /zookeeper/config, and marks a new ensemble as bootstrapped.
+        """Writes /zookeeper/config, and marks a new ensemble as bootstrapped once enough members have joined.
 
         Once this record is committed, the voter set is committed too.
         """
         changes: list[Change] = []
         if not self._is_bootstrapped:
-            missing = sorted(self._settings.voters - set(voters.ids))
-            if missing:
-                self._host.note(
-                    "serves no clients yet: the first start needs every member, "
-                    f"and {', '.join(map(str, missing))} did not join"
-                )
+            why = why_too_few_joined(self._settings.voters, voters.ids, is_successor=self._is_successor)
+            if why is not None:
+                self._host.note(f"serves no clients yet: {why}")
                 return
             self._is_bootstrapped = True
             changes.append(EnsembleBootstrapped())

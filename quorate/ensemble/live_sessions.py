@@ -54,12 +54,8 @@ class LiveSession:
 class LiveSessions:
     """Opens, resumes, extends and closes sessions on the leader."""
 
-    def __init__(self, committed: Mapping[int, Session], now_ms: int) -> None:
-        """`committed` has the sessions of the applied records, now and later.
-
-        Safety rule: a new leader gives every session a whole timeout. It does not know which leases its predecessor
-        has confirmed, but none of them counts from a later time than now.
-        """
+    def __init__(self, committed: Mapping[int, Session]) -> None:
+        """`committed` has the sessions of the applied records, now and later. None expires before `begin_timeouts`."""
         self.expiry: Final = SessionExpiry()
         self._committed = committed
         self._by_id: dict[int, LiveSession] = {}
@@ -67,6 +63,14 @@ class LiveSessions:
             self._by_id[session_id] = LiveSession(
                 session.timeout_ms, session.password, session.attachment, queued_number=session.number
             )
+
+    def begin_timeouts(self, now_ms: int) -> None:
+        """Lets each session expire if its client stays silent from now on.
+
+        Safety rule: a new leader gives every session a whole timeout. It does not know which leases its predecessor
+        has confirmed, but none of them counts from a later time than now.
+        """
+        for session_id, session in self._by_id.items():
             self.expiry.touch(session_id, session.timeout_ms, now_ms)
 
     def __len__(self) -> int:

@@ -9,8 +9,9 @@
     5. start the Raft node and the member
     6. serve the quorum port
 
-The member then serves clients as soon as it has a leader and a current tree. At the end a leader hands over first,
-then the quorum port closes, then the tasks are cancelled, and the log is closed last.
+The member then serves clients as soon as it has a leader and a current tree, and enough members have joined a new
+ensemble (`first_service`). At the end a leader hands over first, then the quorum port closes, then the tasks are
+cancelled, and the log is closed last.
 """
 
 import contextlib
@@ -79,6 +80,7 @@ from quorate.server.startup import (
     explaining_reverted_log,
     stop_listeners,
 )
+from quorate.zookeeper.lineage import is_successor
 from quorate.zookeeper.sessions import TICK_MS
 
 _POLL_S: Final = 0.005
@@ -496,7 +498,13 @@ async def _start(
     """Builds the member and its Raft node, starts their tasks, and connects the client ports to them."""
     # The parts need each other, so two of them get a function that finds `parts` later.
     links = ForwardLinks(config, directory.meta.cluster_id, security.client_security, lambda: parts.node)
-    member = Member(config.settings, send=links.send, warn=warnings.warn, rng=random.SystemRandom())
+    member = Member(
+        config.settings,
+        send=links.send,
+        warn=warnings.warn,
+        rng=random.SystemRandom(),
+        is_successor=is_successor(directory.meta.cluster_id),
+    )
     parts: NodeParts = assemble(
         config.quorum,
         directory,

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple, Protocol
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.connection.traffic import Traffic
 from quorate.ensemble.connections import Connections, Warn
+from quorate.ensemble.first_service import why_too_few_joined
 from quorate.ensemble.forward import (
     Accepted,
     Forward,
@@ -88,8 +89,19 @@ class Member(StateMachine):
     `run_on` must be called before anything else.
     """
 
-    def __init__(self, settings: MemberSettings, *, send: Send, warn: Warn, rng: random.Random) -> None:
-        """`send` takes a Forward to another member. `rng` generates the ids and passwords of sessions."""
+    def __init__(
+        self,
+        settings: MemberSettings,
+        *,
+        send: Send,
+        warn: Warn,
+        rng: random.Random,
+        is_successor: bool = False,
+    ) -> None:
+        """`send` takes a Forward to another member. `rng` generates the ids and passwords of sessions.
+
+        `is_successor` tells whether a restore or a recovery has created the ensemble (`first_service`).
+        """
         self.settings: Final = settings
         self.traffic: Final = Traffic()
         self.leader: Leader | None = None
@@ -104,6 +116,7 @@ class Member(StateMachine):
         self._send_to_peer = send
         self._warn = warn
         self._rng = rng
+        self._is_successor = is_successor
         self._append_time_ms = 0
         """The append time of the last applied batch."""
         self._leader_lost_ms = 0
@@ -153,6 +166,13 @@ class Member(StateMachine):
         if self.why_leader_unreachable is not None:
             return False
         return self.has_leader or self._host.now_ms() - self._leader_lost_ms < _ELECTION_WAIT_MS
+
+    @property
+    def why_too_few_joined(self) -> str | None:
+        """Names the members for which a new ensemble waits. Only the leader knows that, so others return None."""
+        if self.leader is None or self.state.is_bootstrapped:
+            return None
+        return why_too_few_joined(self.settings.voters, self.voters.ids, is_successor=self._is_successor)
 
     @property
     def has_leader(self) -> bool:
@@ -344,7 +364,9 @@ class Member(StateMachine):
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         self._leads_since_ms = self._host.now_ms()
         self.proposal_sizes = BatchSizes()
-        self.leader = Leader(self.state, epoch, self.settings, self._host, self._rng)
+        self.leader = Leader(
+            self.state, epoch, self.settings, self._host, self._rng, is_successor=self._is_successor
+        )
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         was_busy = self._is_busy

@@ -69,5 +69,5 @@ def _why_not_serving(member: Member, rivals: Rivals) -> str | None:
     if rivals.why_not_serving is not None:
         return rivals.why_not_serving
     if not member.state.is_bootstrapped:
-        return "not every member has joined yet"
+        return member.why_too_few_joined or "too few members have joined the new ensemble"
     return member.why_leader_unreachable or "the member has no leader, or is still loading its tree"

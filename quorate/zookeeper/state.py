@@ -65,7 +65,7 @@ class ServerState[W: Hashable]:
         self.watches: Final[WatchTable[W]] = WatchTable()
         self.last_zxid = last_zxid
         self.is_bootstrapped = False
-        """Whether all voters of the new ensemble have joined, so that it serves clients."""
+        """Whether enough members have joined the new ensemble, so that it serves clients."""
 
     # -- writes that are applied at once
 

@@ -76,7 +76,7 @@ class SessionClosed:
 
 @attrs.frozen
 class EnsembleBootstrapped:
-    """All voters of a new ensemble have joined: it serves clients from here on."""
+    """Enough members have joined a new ensemble: it serves clients from here on."""
 
 
 Change = (

@@ -91,11 +91,16 @@ def _run_under_a_lock(hosts: Hosts) -> None:
 
 
 def _start_the_new_ensemble(hosts: Hosts) -> None:
+    """Also checks that a write outlasts the disk of member 1, which has brought the tree."""
     (check,) = steps_of("ensemble-recovery.md", "Start the new ensemble")
-    hosts.start(1)
-    _check_serves(hosts, 1)
-    hosts.start(2, 3)
+    hosts.start(1, 2, 3)
     hosts.follow(1, [_repeated(check)])
+    _check_serves(hosts, 1)
+
+    hosts.follow(1, [Step("quorate zookeeper lock /acknowledged/lock --zookeeper zk1:2181 -- true", "")])
+    hosts.stop(1)
+    shutil.rmtree(hosts.homes[1] / "data")
+    hosts.follow(3, [_repeated(Step("quorate zookeeper ls / --zookeeper zk3:2181", "acknowledged"))])
     _check_serves(hosts, 3)
 
 

@@ -69,6 +69,13 @@ class Members:
             self.start(name, keys)
         await self.until_serving(*names)
 
+    async def start_waiting(self, keys: Mapping[str, object], name: int) -> None:
+        """Starts the first member of a new ensemble, and returns once it leads and waits for the others."""
+        self.start(name, keys)
+        await until(
+            lambda: name in self.running and self.running[name].member.why_too_few_joined, every_s=0.02
+        )
+
     async def until_serving(self, *names: int) -> None:
         await until(lambda: all(name in self.running for name in names), every_s=0.02)
         with trio.fail_after(PATIENCE_S):

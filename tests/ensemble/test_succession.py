@@ -81,10 +81,8 @@ async def test_returning_majority_stands_down_and_the_check_fails_until_all_have
         assert "never recovered" in await problems_at(m, 2, "--wait")
         await m.kill(1, 2, 3)
         await succeed(m, how, lines)
-        await m.start_all(lines, 1)
+        await m.start_waiting(lines, 1)
         assert "Member 2 does not respond" in await problems_at(m, 1)
-        code, status = await m.quorum(1, "status")
-        assert (code, "only 1 of the 3 listed participants" in str(status["warnings"])) == (0, True)
 
         before = [stored_files(m.directory(one)) for one in (2, 3)]
         for one in (2, 3):
@@ -95,7 +93,7 @@ async def test_returning_majority_stands_down_and_the_check_fails_until_all_have
             assert REPLACED in await problems_at(m, one, "--timeout", "3")
             await until_found(m, 1, f"members 1 and {one} belong to different ensembles")
         assert "Member 3 has the log of ensemble" in await problems_at(m, 1)
-        await (await m.client(1)).do(create("/new"))
+        assert not m.running[1].member.is_serving
         await m.kill(2, 3)
         assert [stored_files(move_aside(m.directory(one))) for one in (2, 3)] == before
 
@@ -103,9 +101,10 @@ async def test_returning_majority_stands_down_and_the_check_fails_until_all_have
             await m.start_all(lines, joining)
             for one in range(1, joining + 1):
                 assert f"Member {joining + 1} does not respond" in await problems_at(m, one)
+        await (await m.client(1)).do(create("/new"))
         await m.start_all(lines, 4)
         await until_finished(m, 1, 2, 3, 4)
-        await (await m.client(3)).do(kazoo.Exists("/old", None), kazoo.Exists("/new", None))
+        await (await m.client(3)).do(kazoo.Sync("/"), kazoo.Exists("/old", None), kazoo.Exists("/new", None))
         assert "3 of 5 voters" in await problems_at(m, 1, "--voters", "5")
         await m.quorum(1, "remove-controller", "3")
         assert "Member 3 " in await problems_at(m, 1)
@@ -120,8 +119,8 @@ async def test_serving_majority_stands_down_until_the_recovery_is_undone(tmp_pat
         client = await m.client(2)
         await succeed(m, "recover", lines)
 
-        await m.start_all(lines, 1)
-        assert not any(m.running[one].member.is_serving for one in (2, 3))
+        await m.start_all(m.lines([1]), 1)
+        await until(lambda: not any(m.running[one].member.is_serving for one in (2, 3)), every_s=0.02)
         assert await client.receive() is None
         await (await m.client(1)).do(create("/new"))
         await m.kill(3)
@@ -218,7 +217,7 @@ async def test_member_without_its_data_log_dir_joins_only_a_successor_that_lacks
 
         await m.kill(1)
         await succeed(m, "recover", lines)
-        await m.start_all(lines, 1)
+        await m.start_waiting(lines, 1)
         await m.start_all(with_log_dir, 2)
         await m.until_voters(1, 1, 2)
 

@@ -96,8 +96,8 @@ def lease_renewed_without_majority():
 def new_leader_gives_no_timeout():
     honest = Leader.__init__
 
-    def begin(self, state, *arguments):
-        honest(self, state, *arguments)
+    def begin(self, state, *arguments, **options):
+        honest(self, state, *arguments, **options)
         for session in state.sessions:
             self._sessions.expiry._queue.set(session, self._now_ms)
 

@@ -74,9 +74,11 @@ def take_over(state: ServerState[Any], zxid: int) -> None:
 
     A client that resumed its session would rely on writes that may be lost. But it counts on its locks until its
     timeout has passed, so the session stays until the new leader expires it.
+
+    The ensemble is new, so it serves only once enough members have joined (`first_service`).
     """
     state.last_zxid = zxid
-    state.is_bootstrapped = True
+    state.is_bootstrapped = False
     for session in state.sessions.values():
         session.password = b""
     _align_lock_queue_timeouts(state)

@@ -71,14 +71,15 @@ class NewEnsemble:
             "",
             f"Created ensemble {self.meta.cluster_id} with {member} as its only voter, in {self.directory}.",
             f"Its zxids are above {self.zxid:#x}.",
-            "No session can be resumed. Each keeps its ephemeral znodes for its timeout after the start.",
+            "No session can be resumed. Each keeps its ephemeral znodes for its timeout once clients are served.",
             succession,
             *([] if self.aside is None else [f"The old log is kept in {self.aside}."]),
             "",
             "Next:",
             "  stop every other member, and run `quorate storage set-aside zoo.cfg` there",
             "  wait until maxSessionTimeout has passed since the last old member stopped: the copy may lack held locks",
-            f"  start {member}, then the others: they fetch the tree, and become voters by themselves",
+            f"  start {member} and the others: they fetch the tree, and become voters by themselves",
+            "  expect clients to be served only once a majority of the participants in zoo.cfg has joined",
             "  unless it is a standalone server, run `quorate quorum check-recovery` on a quorum port until it passes",
         ]
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.deploy.kubernetes.cluster import Cluster, Namespace
 from tests.deploy.kubernetes.host import run_isolated
 from tests.deploy.kubernetes.release import Controllers, Ensemble, Release
-from tests.deploy.kubernetes.steps import FROM_SCRATCH, STEPS, configured_id, install
+from tests.deploy.kubernetes.steps import FROM_SCRATCH, ONLY_FOR, STEPS, install
 
 KINDS = {kind.kind: kind for kind in (Ensemble, Controllers)}
 PROGRAMS = (
@@ -34,7 +34,7 @@ PROGRAMS = (
 def run_steps(cluster: Cluster, kind: type[Release], names: list[str]) -> bool:
     release, needs_install, passed = None, True, True
     for name, step in STEPS.items():
-        if name not in names or (step is configured_id and kind is Ensemble):
+        if name not in names or ONLY_FOR.get(step, kind.kind) != kind.kind:
             continue
         actions = [step]
         if needs_install or step in FROM_SCRATCH:

@@ -170,21 +170,52 @@ def restore(release: Release) -> None:
     release.wait_until_ready()
     assert release.identity(first)["cluster.id"] != cluster_id
 
-    release.helm(recovery=True)
-    release.follow_notes("kubectl wait")
-    for node_id in release.ids:
-        release.run(
-            f"kubectl exec {name}-recovery-{node_id} -- quorate storage set-aside {release.config_file}"
-        )
+    _stop_and_set_aside(release, *release.ids)
     in_first_pod = f"kubectl exec {name}-recovery-{first} --"
     (backup,) = re.findall(r"\S+\.backup", release.run(f"{in_first_pod} ls /backups"))
     # There are no Kafka brokers, and so no inventories.
     options = "--yes --accept-message-loss" if release.kind == "controllers" else "--yes"
     release.run(f"{in_first_pod} quorate storage restore /backups/{backup} {release.config_file} {options}")
+    _start_recovered(release)
+    if release.kind == "ensemble":
+        _lose_after_a_write(release, first)
+    else:
+        assert release.identity(first)["cluster.id"] == cluster_id
+
+
+def recover(release: Release) -> None:
+    """Loses two volumes of an ensemble, and recovers it from the last pod, which cannot become ready alone."""
+    *lost, survivor = release.ids
+    release.disconnect()
+    _delete_volumes(release, *lost)
+    for node_id in lost:
+        release.run(f"kubectl wait pvc/data-{release.name}-{node_id} --for=create --timeout={WITHIN_S}s")
+
+    _stop_and_set_aside(release, *lost)
+    in_its_pod = f"kubectl exec {release.name}-recovery-{survivor} --"
+    release.run(f"{in_its_pod} quorate storage recover {release.data_directory} --yes")
+    _start_recovered(release)
+    _lose_after_a_write(release, survivor)
+
+
+def _stop_and_set_aside(release: Release, *node_ids: int) -> None:
+    release.helm(recovery=True)
+    release.follow_notes("kubectl wait")
+    for node_id in node_ids:
+        in_its_pod = f"kubectl exec {release.name}-recovery-{node_id} --"
+        release.run(f"{in_its_pod} quorate storage set-aside {release.config_file}")
+
+
+def _start_recovered(release: Release) -> None:
     release.helm(recovery=False)
     release.wait_until_ready()
     release.quorate("quorum check-recovery --wait")
-    assert release.kind == "ensemble" or release.identity(first)["cluster.id"] == cluster_id
+
+
+def _lose_after_a_write(release: Release, node_id: int) -> None:
+    """Deletes the volume of the node that has brought the data. The caller then looks for the write."""
+    release.check_serves()
+    _delete_volumes(release, node_id)
 
 
 def from_chart(release: Release) -> None:
@@ -329,10 +360,13 @@ STEPS: Final = {
         rollback,
         reinstall,
         restore,
+        recover,
         from_chart,
         from_manifests,
         configured_id,
     )
 }
+ONLY_FOR: Final = {configured_id: "controllers", recover: "ensemble"}
+"""The steps that apply to only one kind of release."""
 FROM_SCRATCH: Final = (install, from_chart, from_manifests, configured_id)
 """These steps need an empty namespace. The others need the result of `install`."""
