@@ -21,6 +21,7 @@ from quorate.controller.wording import listed
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
 from quorate.raft.core.messages import FetchRequest, FetchSnapshotRequest
+from quorate.server.conditions import NO_NODE, Condition, ConditionKind
 
 _COMPLETING: Final = "The controllers are still completing a recovery."
 
@@ -100,7 +101,10 @@ class RecoveryGuard:
         if recovery.holds_kafka_brokers(image):
             # A backup without any broker does not show whether the cluster has Kafka brokers.
             is_outage = bool(refused or image.cluster.brokers or image.awaited_brokers)
-            yield HealthProblem("held brokers", recovery.KAFKA_BROKERS_BLOCKED, is_outage=is_outage)
+            held = Condition(ConditionKind.HOLDS_KAFKA_BROKERS, NO_NODE)
+            yield HealthProblem(
+                "held brokers", recovery.KAFKA_BROKERS_BLOCKED, is_outage=is_outage, conditions=(held,)
+            )
             return
         for broker_id, why in sorted(refused.items()):
             yield HealthProblem(f"refused broker {broker_id}", why, is_outage=True)

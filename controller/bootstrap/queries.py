@@ -28,6 +28,7 @@ from quorate.network.hosts import MAX_HOSTS, connect_to_host
 from quorate.raft.bootstrap.machine import Answers, Query
 from quorate.raft.bootstrap.reports import Report, State, parse_voters
 from quorate.raft.log.initial_voters import InitialVoter
+from quorate.server import sentences_of_0_10
 
 _SLOW_PEER_FACTOR: Final = 5
 """A peer that accepts connections gets this many request timeouts: all must respond in the same two rounds."""
@@ -137,6 +138,7 @@ def to_response(report: Report) -> DescribeBootstrapResponse:
         listed_voters=",".join(map(str, report.listed_voters)),
         initial_voters=",".join(map(str, report.initial_voters)),
         reason=report.reason,
+        is_static_voter=report.is_static_voter,
         metadata_version=report.metadata_version,
     )
 
@@ -160,6 +162,8 @@ def from_response(response: DescribeBootstrapResponse) -> Report:
             listed_voters=parse_voters(_entries(response.listed_voters)),
             initial_voters=tuple(map(InitialVoter.parse, _entries(response.initial_voters))),
             reason=response.reason,
+            is_static_voter=response.state == State.VETO
+            and (response.is_static_voter or sentences_of_0_10.is_from_static_voter(response.reason)),
         )
     except ValueError as error:
         return _veto_report(f"its response is invalid ({error})")

@@ -23,6 +23,8 @@ class _Rejection:
     last_ms: int
     is_foreign: bool
     """The process belongs to another cluster."""
+    is_too_old: bool
+    """Its release does not support the cluster's metadata.version."""
 
 
 class RejectedBrokers:
@@ -33,7 +35,16 @@ class RejectedBrokers:
     def __init__(self) -> None:
         self._rejections: dict[tuple[int, str], _Rejection] = {}
 
-    def add(self, broker_id: int, address: str, why: str, now_ms: int, *, is_foreign: bool = False) -> bool:
+    def add(
+        self,
+        broker_id: int,
+        address: str,
+        why: str,
+        now_ms: int,
+        *,
+        is_foreign: bool = False,
+        is_too_old: bool = False,
+    ) -> bool:
         """Adds a rejected broker; returns whether to log it now."""
         previous = self._rejections.get((broker_id, address))
         if previous is not None and previous.why == why and now_ms < previous.logged_ms + LOG_EVERY_MS:
@@ -41,7 +52,7 @@ class RejectedBrokers:
             return False
         if previous is None and len(self._rejections) >= MAX_REJECTIONS:
             del self._rejections[min(self._rejections, key=lambda key: self._rejections[key].last_ms)]
-        self._rejections[broker_id, address] = _Rejection(why, now_ms, now_ms, is_foreign)
+        self._rejections[broker_id, address] = _Rejection(why, now_ms, now_ms, is_foreign, is_too_old)
         return True
 
     def accepted(self, broker_id: int) -> None:
@@ -56,6 +67,15 @@ class RejectedBrokers:
             broker_id
             for (broker_id, _), rejection in self._rejections.items()
             if not rejection.is_foreign and now_ms < rejection.last_ms + FORGET_AFTER_MS
+        }
+
+    def too_old(self, now_ms: int) -> set[int]:
+        """Returns the brokers that still retry, and do not support the cluster's metadata.version."""
+        rejections = list(self._rejections.items())  # a copy, for callers in worker threads
+        return {
+            broker_id
+            for (broker_id, _), rejection in rejections
+            if rejection.is_too_old and now_ms < rejection.last_ms + FORGET_AFTER_MS
         }
 
     def recent(self, now_ms: int) -> dict[int, str]:

@@ -69,7 +69,9 @@ class Incompatibility:
 
     @classmethod
     def from_document(cls, document: dict[str, Any]) -> Incompatibility:
-        severity = VoterSeverity(document["severity"])
+        """Reads a finding of any release. A severity that this release does not know counts as `UNKNOWN`."""
+        is_known = document["severity"] in VoterSeverity
+        severity = VoterSeverity(document["severity"]) if is_known else VoterSeverity.UNKNOWN
         return cls(
             document["code"], severity, document["what"], why=document["why"], remedy=document["what_to_do"]
         )

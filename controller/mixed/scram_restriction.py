@@ -19,7 +19,7 @@ SCRAM_RESTRICTION: Final = Incompatibility(
     "could not elect a leader",
     remedy="to be a voter, use certificates, or PLAIN over TLS in sasl.mechanism.controller.protocol",
 )
-"""Commands compare this with the reports of earlier releases, so its texts must not change."""
+"""Commands recognize it by its code. Those of 0.10.0 compare its texts too (`quorate.server.sentences_of_0_10`)."""
 
 
 def check_voter_authentication(config: ControllerConfig) -> None:

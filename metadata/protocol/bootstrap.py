@@ -40,3 +40,4 @@ class DescribeBootstrapResponse:
     initial_voters: str = ""
     reason: str = ""
     metadata_version: int = own_tag(10_000, "int16", default=0)
+    is_static_voter: bool = own_tag(10_001, "bool", default=False)

@@ -6,7 +6,7 @@ releases read each other's values, so a key's format never changes. A reader ign
 
 import json
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple, cast
 
 import attrs
@@ -86,6 +86,17 @@ def _decode_lags(value: str) -> Mapping[int, MetadataLag]:
     }
 
 
+def _encode_ids(ids: Set[int] | None) -> str:
+    return json.dumps(sorted(ids or ()))
+
+
+def _decode_ids(value: str) -> Set[int] | None:
+    decoded = _parse_json(value)
+    if not isinstance(decoded, list):
+        return None
+    return {entry for entry in cast("list[object]", decoded) if type(entry) is int}
+
+
 def _decode_milliseconds(value: str) -> int | None:
     return int(value) if _MILLISECONDS.fullmatch(value) else None
 
@@ -125,8 +136,8 @@ SHARED_NODE_IDS: Final = Observation("quorate.observed.shared.node.ids", _encode
 """The conflict of each id that both a controller and a broker use."""
 REFUSED_BROKERS: Final = Observation("quorate.observed.refused.brokers", _encode_texts, _decode_texts)
 """Why a broker's registration was rejected."""
-TOO_OLD: Final = "The broker is too old"
-"""A part of that reason, if the broker does not support the cluster's metadata.version."""
+OLD_BROKERS: Final = Observation[Set[int] | None]("quorate.observed.old.brokers", _encode_ids, _decode_ids)
+"""Those of them that do not support the cluster's metadata.version. Release 0.10.0 does not report it."""
 DELAYED_SHUTDOWNS: Final = Observation("quorate.observed.delayed.shutdowns", _encode_texts, _decode_texts)
 """What a stopping broker waits for."""
 EARLY_FENCING: Final = Observation("quorate.observed.early.fencing", _encode_texts, _decode_texts)

@@ -19,8 +19,6 @@ from quorate.raft.log.initial_voters import InitialVoter, normalized
 VOTERS_KEY: Final = "quorate.bootstrap.voters"
 STATIC_VOTERS_KEY: Final = "controller.quorum.voters"
 CLUSTER_ID_KEY: Final = "quorate.bootstrap.cluster.id"
-_IN_STATIC_QUORUM: Final = "is in a static quorum"
-"""The start of a static voter's reason. Peers recognize it, so it is part of the protocol."""
 _MAX_NODE_ID: Final = 2**31 - 1
 
 
@@ -93,10 +91,8 @@ class Report:
     """The reason for a veto, as a phrase that follows the controller's name."""
     metadata_version: int = 0
     """The level that a waiting controller would give a new cluster."""
-
-    @property
-    def is_static_voter(self) -> bool:
-        return self.state is State.VETO and self.reason.startswith(_IN_STATIC_QUORUM)
+    is_static_voter: bool = False
+    """Whether the reason for its veto is that it belongs to a quorum with static voters."""
 
 
 def running_report(meta: MetaProperties, history: VoterHistory, listener: str) -> Report:
@@ -109,10 +105,10 @@ def running_report(meta: MetaProperties, history: VoterHistory, listener: str) -
     )
     if history.is_static:
         reason = (
-            f"{_IN_STATIC_QUORUM}, which an empty voter rejoins once it has a leader "
+            "is in a static quorum, which an empty voter rejoins once it has a leader "
             "(docs/mixed-quorum-reference.md)"
         )
-        return attrs.evolve(report, state=State.VETO, reason=reason)
+        return attrs.evolve(report, state=State.VETO, reason=reason, is_static_voter=True)
     if not history.sets:
         reason = f"is formatted for cluster {meta.cluster_id}, but has not found that cluster's voters"
         return attrs.evolve(report, state=State.VETO, reason=reason)

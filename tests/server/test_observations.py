@@ -9,7 +9,7 @@ from quorate.server.observations import MAX_VALUE_BYTES, REFUSED_BROKERS, Metada
 
 _TEXTS = {2**31 - 1: "é\n", 1: 'a "quoted" text'}
 _ENCODED_TEXTS = r'{"1": "a \"quoted\" text", "2147483647": "\u00e9\n"}'
-_SENT_BY_0_9_0: list[tuple[Observation[Any], object, str, str]] = [
+_RELEASED: list[tuple[Observation[Any], object, str, str]] = [
     (observations.FLUSH_MEDIAN_MS, 0, "flush.median.ms", "0"),
     (observations.FLUSH_OVERDUE_MS, 12_000, "flush.overdue.ms", "12000"),
     (
@@ -22,6 +22,7 @@ _SENT_BY_0_9_0: list[tuple[Observation[Any], object, str, str]] = [
     (observations.NODE_REPORT, '{"standing": "open"}', "mixed.quorum", '{"standing": "open"}'),
     (observations.SHARED_NODE_IDS, {}, "shared.node.ids", "{}"),
     (observations.REFUSED_BROKERS, _TEXTS, "refused.brokers", _ENCODED_TEXTS),
+    (observations.OLD_BROKERS, {9, 7}, "old.brokers", "[7, 9]"),
     (observations.DELAYED_SHUTDOWNS, _TEXTS, "delayed.shutdowns", _ENCODED_TEXTS),
     (observations.EARLY_FENCING, {3: "no-proof"}, "early.fencing", '{"3": "no-proof"}'),
     (
@@ -34,7 +35,7 @@ _SENT_BY_0_9_0: list[tuple[Observation[Any], object, str, str]] = [
 _ALL = [value for value in vars(observations).values() if isinstance(value, Observation)]
 
 
-@pytest.mark.parametrize(("observation", "value", "name", "sent"), _SENT_BY_0_9_0)
+@pytest.mark.parametrize(("observation", "value", "name", "sent"), _RELEASED)
 def test_an_observation_keeps_its_released_format(
     observation: Observation[Any], value: object, name: str, sent: str
 ) -> None:
@@ -45,7 +46,7 @@ def test_an_observation_keeps_its_released_format(
 
 
 def test_the_format_of_every_observation_is_pinned() -> None:
-    assert {*_ALL} == {observation for observation, *_ in _SENT_BY_0_9_0}
+    assert {*_ALL} == {observation for observation, *_ in _RELEASED}
 
 
 def test_a_missing_measurement_is_not_reported() -> None:

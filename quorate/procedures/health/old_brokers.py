@@ -26,7 +26,8 @@ from quorate.metadata.records.features import (
 from quorate.network.failures import Failure
 from quorate.procedures.health.findings import Survey
 from quorate.procedures.health.lost_users import voter_addresses
-from quorate.server.observations import REFUSED_BROKERS, TOO_OLD
+from quorate.server import sentences_of_0_10
+from quorate.server.observations import OLD_BROKERS, REFUSED_BROKERS
 
 _PAGE: Final = "docs/troubleshooting.md#an-older-broker-cannot-join"
 
@@ -35,8 +36,11 @@ async def add_old_brokers(session: Session, survey: Survey) -> None:
     """Adds the brokers that were rejected as too old. It reads the level only if that may explain something."""
     if survey.quorum is None or survey.diagnosis is None:
         return
-    refused = await read_observations(session, survey.quorum, REFUSED_BROKERS)
-    survey.old_brokers = {id for id, why in refused.items() if TOO_OLD in why}
+    too_old = await read_observations(session, survey.quorum, OLD_BROKERS)
+    if too_old is None:
+        rejections = await read_observations(session, survey.quorum, REFUSED_BROKERS)
+        too_old = sentences_of_0_10.old_brokers_in(rejections)
+    survey.old_brokers = {*too_old}
     stopped = _stopped_before_registering(survey) - survey.old_brokers
     if survey.diagnosis.probes and not survey.old_brokers and not stopped:
         return

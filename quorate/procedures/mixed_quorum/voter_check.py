@@ -127,8 +127,8 @@ async def check_new_voter(
             _refuse(step.key.id, findings)
             obstacle = _wrong_process(survey) or _undescribed(survey) or _not_caught_up(survey)
         else:
-            if joining.report is not None and SCRAM_RESTRICTION in (joining.report.findings or ()):
-                _refuse(step.key.id, [SCRAM_RESTRICTION])
+            reported = () if joining.report is None else joining.report.findings or ()
+            _refuse(step.key.id, [finding for finding in reported if finding.code == SCRAM_RESTRICTION.code])
             findings = [_unknown_kinds()] if survey.reaches_no_voter else []
             obstacle = _obstacle_to_removal(survey) if guards_removal else None
         if obstacle is None:
@@ -251,7 +251,7 @@ def _findings(survey: _Survey) -> Iterator[Incompatibility]:
             yield from (
                 finding
                 for finding in findings
-                if finding.severity is VoterSeverity.REFUSED or finding == SCRAM_RESTRICTION
+                if finding.severity is VoterSeverity.REFUSED or finding.code == SCRAM_RESTRICTION.code
             )
         yield from unchecked_node_findings(survey.others)
         return

@@ -26,8 +26,8 @@ STATIC = Report(
     state=State.VETO,
     node_id=2,
     quorum_name="cluster",
-    # The text that release 0.9.0 sends.
-    reason="is in a static quorum, which an empty voter rejoins once it has a leader",
+    reason="has a fixed list of voters",
+    is_static_voter=True,
 )
 DYNAMIC = Report(state=State.IN_QUORUM, node_id=3, quorum_name="cluster")
 KAFKA = Report(state=State.KAFKA)
@@ -136,7 +136,7 @@ def test_a_copy_of_a_voter_on_another_host_does_not_join(is_plain, answer, why):
 def test_a_controller_waits_beside_another_cluster():
     static, dynamic = (attrs.evolve(report, quorum_name="other") for report in (STATIC, DYNAMIC))
 
-    assert "is in a static quorum" in decide(empty(1), static, empty(3)).why
+    assert static.reason in decide(empty(1), static, empty(3)).why
     assert "has a log of cluster other" in decide(empty(1), empty(2), dynamic).why
 
 
