@@ -12,6 +12,7 @@ from quorate.admin.client.quorum_view import check_reachable
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.replication import STALLED_MS, read_metadata_lags, read_observations
 from quorate.admin.client.session import Session
+from quorate.admin.client.voter_fitness import with_later_report
 from quorate.admin.text.wording import node_names
 from quorate.cluster.leader_search import ask_leader
 from quorate.metadata.command_errors import Refused, TimedOut
@@ -21,8 +22,10 @@ from quorate.procedures.health.stop_rules import (
     Obstacle,
     Stop,
     broker_obstacles,
+    unreported_fitness_notes,
     voter_obstacles,
 )
+from quorate.server.conditions import conditions_of
 from quorate.server.observations import DELAYED_SHUTDOWNS
 
 _ASKED_BROKERS: Final = 3
@@ -63,17 +66,21 @@ async def _check_without_leader(session: Session, stop: Stop, quorum: QuorumView
 async def _check_voters(session: Session, stop: Stop, quorum: QuorumView) -> list[Obstacle]:
     session.reporter.warn(quorum.voter_notes())
     others = {voter.id for voter in quorum.voters if voter.id is not None} - stop.controllers
-    heard = await heard_by_leader(session, others, only_voters=True)
-    obstacles = voter_obstacles(quorum, stop.controllers, {id for id in heard if heard[id]})
-    if obstacles or await _has_same_leader(session, quorum):
+    fetches = await heard_by_leader(session, others, only_voters=True)
+    heard = {id for id in fetches if fetches[id]}
+    if obstacles := voter_obstacles(quorum, stop.controllers, heard):
         return obstacles
-    return [Obstacle("the quorum's leader changed during the check", "repeat the command", is_certain=False)]
-
-
-async def _has_same_leader(session: Session, quorum: QuorumView) -> bool:
-    """A leader counts as in sync. If it has just been cut off, only its successor's report shows that."""
-    _, report = await ask_leader(session, session.timeout_ms)
-    return report.leader_epoch == quorum.leader_epoch
+    # A leader counts as in sync. If it has just been cut off, only its successor's report shows that.
+    response, report = await ask_leader(session, session.timeout_ms)
+    if report.leader_epoch != quorum.leader_epoch:
+        return [
+            Obstacle("the quorum's leader changed during the check", "repeat the command", is_certain=False)
+        ]
+    # The fetches may have come from a restarted voter, while the view describes its former process.
+    quorum = with_later_report(quorum, conditions_of(response))
+    if not (obstacles := voter_obstacles(quorum, stop.controllers, heard)):
+        session.reporter.warn(unreported_fitness_notes(quorum, stop.controllers, heard))
+    return obstacles
 
 
 async def _check_brokers(
