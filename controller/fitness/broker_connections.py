@@ -13,13 +13,14 @@ import attrs
 from quorate.controller.findings import HealthProblem
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed, one_line
+from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.network.call import Call
 from quorate.network.handshakes import Handshake
 from quorate.raft.node import RaftNode
 from quorate.server.conditions import Condition, ConditionKind
 
-NO_FETCH_MS: Final = 8_000
-"""It is shorter than the metadata lag at which `cluster health` suspects a disk."""
+NO_FETCH_MS: Final = 6_000
+"""It is two heartbeats shorter than the metadata lag at which `cluster health` suspects a disk."""
 _MAX_FAILURES_SHOWN: Final = 3
 _MAX_CONDITIONS: Final = 1_000
 """The conditions of all findings must fit into one string of DescribeQuorum."""
@@ -46,8 +47,9 @@ class _Broker:
     heartbeats: BrokerConnection | None = None
     fetches: BrokerConnection | None = None
     last_heartbeat_ms: int = 0
+    metadata_offset: int = -1
     unconnected_since_ms: int | None = None
-    """The time of the first heartbeat since the last fetch that found no open connection for fetches."""
+    """Since when its heartbeats have found no open connection for fetches, and have shown the same offset."""
 
 
 @attrs.define
@@ -66,17 +68,23 @@ class BrokerConnections:
         self._failures: dict[str, _Failure] = {}
         """The last failure from each address that sends heartbeats."""
 
-    def on_heartbeat(self, broker_id: int, call: Call) -> None:
-        if (broker := self._entry(broker_id)) is None:
+    def on_heartbeat(self, request: BrokerHeartbeatRequest, call: Call) -> None:
+        if (broker := self._entry(request.broker_id)) is None:
             return
         broker.heartbeats = BrokerConnection.of(call, broker.heartbeats)
         broker.last_heartbeat_ms = self._node.now_ms()
         if call.client_host not in self._failures:
             self._failures[call.client_host] = _Failure()
+        registration = self._machine.image.cluster.brokers.get(request.broker_id)
+        # A fenced broker may be starting, and one in ZooKeeper mode needs no log.
+        must_fetch = registration and not registration.fenced and not registration.is_migrating_zk_broker
         # A broker whose disk hangs stops fetching too, but it keeps its connection.
         is_connected = broker.fetches is not None and broker.fetches.is_open()
-        if not is_connected and broker.unconnected_since_ms is None:
+        if is_connected or not must_fetch:
+            broker.unconnected_since_ms = None
+        elif broker.unconnected_since_ms is None or request.current_metadata_offset > broker.metadata_offset:
             broker.unconnected_since_ms = broker.last_heartbeat_ms
+        broker.metadata_offset = request.current_metadata_offset
 
     def on_fetch(self, replica_id: int, call: Call) -> None:
         """Records a fetch of the log or of a snapshot."""

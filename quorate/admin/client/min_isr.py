@@ -68,16 +68,23 @@ class MinIsr:
 
     by_topic: Mapping[str, Setting]
     defaults: BrokerDefaults
+    has_elr: bool = False
+    """Whether eligible leader replicas are known to be on. They forbid a dynamic value for a single broker."""
 
     def under(self, topic: str, leader: int) -> int | None:
         """Returns the topic's value under this leader, or None if it is unknown."""
         return self.defaults.effective(self.by_topic.get(topic), leader)
 
     def reported_under(self, topic: str, leader: int) -> int | None:
-        """Like `under`, but does not assume that a silent leader's configuration equals another broker's."""
-        setting = self.by_topic.get(topic)
-        is_stored = setting and setting.source in (ConfigSource.TOPIC, ConfigSource.DYNAMIC_DEFAULT_BROKER)
-        return self.under(topic, leader) if is_stored or leader in self.defaults.by_broker else None
+        """Like `under`, but does not assume that a silent leader's configuration equals another broker's.
+
+        Even the cluster-wide value does not hold for a leader that has a dynamic value of its own.
+        """
+        source = setting.source if (setting := self.by_topic.get(topic)) else None
+        is_binding = source == ConfigSource.TOPIC or (
+            self.has_elr and source == ConfigSource.DYNAMIC_DEFAULT_BROKER
+        )
+        return self.under(topic, leader) if is_binding or leader in self.defaults.by_broker else None
 
 
 async def ask_brokers(

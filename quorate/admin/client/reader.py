@@ -31,8 +31,10 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ErrorKind, ExplainedError
+from quorate.metadata.records.features import ELR_VERSION
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker
+lazy from quorate.admin.client.cut_off_brokers import diagnosed_view
 lazy from quorate.admin.client.logged_cluster import LoggedCluster
 lazy from quorate.admin.client.logged_values import (
     logged_brokers,
@@ -42,7 +44,6 @@ lazy from quorate.admin.client.logged_values import (
     logged_topics,
 )
 lazy from quorate.admin.client.node_state import listed_registrations, probe_brokers
-lazy from quorate.admin.client.quorum_view import quorum_view
 
 if TYPE_CHECKING:  # these imports are slow, and most commands do not need them
     from quorate.admin.client.node_state import BrokerProbe
@@ -74,6 +75,7 @@ class _Seen:
     probes: dict[int, BrokerProbe] | None = None
     ongoing: Ongoing | None = None
     defaults: BrokerDefaults | None = None
+    has_elr: bool | None = None
 
 
 class ClusterReader:
@@ -119,7 +121,7 @@ class ClusterReader:
     async def quorum(self) -> QuorumView:
         """Returns the voters and observers. Raises as `quorum_view`."""
         if self._seen.quorum is None:
-            self._seen.quorum = await quorum_view(self.session)
+            self._seen.quorum = await diagnosed_view(self.session)
         return self._seen.quorum
 
     async def brokers(self) -> BrokerList:
@@ -242,7 +244,20 @@ class ClusterReader:
         inheriting = next((name for name in settings if settings[name].source != ConfigSource.TOPIC), None)
         if inheriting is None:
             return MinIsr(settings, BrokerDefaults({}, at_controller=True))
-        return MinIsr(settings, await self.broker_defaults(inheriting))
+        defaults = await self.broker_defaults(inheriting)
+        is_inherited = any(
+            setting.source == ConfigSource.DYNAMIC_DEFAULT_BROKER for setting in settings.values()
+        )
+        if is_inherited and self._seen.has_elr is None:
+            self._seen.has_elr = await self._has_eligible_replicas()
+        return MinIsr(settings, defaults, has_elr=bool(self._seen.has_elr))
+
+    async def _has_eligible_replicas(self) -> bool:
+        """Tells whether a node reports that eligible leader replicas are on."""
+        versions = await self.session.client.call_any(API_VERSIONS, self.session.timeout_ms)
+        return any(
+            level.name == ELR_VERSION and level.max_version_level for level in versions.finalized_features
+        )
 
     async def broker_defaults(self, inheriting_topic: str | None = None) -> BrokerDefaults:
         """Asks the brokers for their min.insync.replicas. With a topic that inherits it, that needs fewer rights."""

@@ -2,6 +2,7 @@
 
 For a running broker that is out of sync, the evidence is its log ends, and the metadata lag in its heartbeats:
 
+- It does not fetch the metadata log if the leader of the quorum reports that. Its lag then says nothing of its disks.
 - It is stalled if that lag has reached 10 s, because a write that hangs blocks metadata updates too.
 - Its leader is cut off if the broker applies metadata and copies from other leaders, but not from this one.
 - It cannot fetch if it applies metadata, but copies from no leader.
@@ -14,7 +15,7 @@ in-sync or eligible replica that responds.
 
 import enum
 from collections import Counter, defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Set
 from typing import Final
 
 import attrs
@@ -62,10 +63,18 @@ class Cause(enum.Enum):
             "(docs/operations.md#retire-a-broker-disk-or-a-failed-log-directory)"
         ),
     )
+    NO_FETCH = (
+        "{brokers} {are} not fetching the metadata log, so partitions are out of sync",
+        (
+            "repair the connection from {brokers} to the active controller; the broker's log has the error. "
+            "Keep the other brokers running, because they may have the only copy of recent messages"
+        ),
+    )
     STALLED = (
         "{brokers} {are} not applying metadata, which points to a hung disk",
         (
             "repair the disks of {brokers}; the kernel's log may name the device. "
+            "If the disks work, look for failed metadata fetches in the broker's log. "
             "Keep the other brokers running, because they may have the only copy of recent messages"
         ),
     )
@@ -138,7 +147,9 @@ class Diagnosis:
         failed_disks: Mapping[int, Collection[str]],
         lags: Mapping[int, MetadataLag] | None = None,
         replication: Replication | None = None,
+        not_fetching: Set[int] = frozenset(),
     ) -> None:
+        self._not_fetching = not_fetching
         self.probes = probes
         self.failed_disks = failed_disks
         self.lags = lags or {}
@@ -160,7 +171,8 @@ class Diagnosis:
     def is_stalled(self, id: int) -> bool:
         """Tells whether a broker's heartbeats show that it applies no metadata. A fenced one may still be starting."""
         is_unfenced = id in self.probes and not self.probes[id].is_fenced
-        return is_unfenced and id in self.lags and self.lags[id].ms >= STALLED_MS
+        is_behind = id in self.lags and self.lags[id].ms >= STALLED_MS
+        return is_unfenced and is_behind and id not in self._not_fetching
 
     def add_topic(self, topic: TopicHealth) -> None:
         if self._sampled[bool(topic.shortfalls)] < _SAMPLED_PARTITIONS:
@@ -214,6 +226,9 @@ class Diagnosis:
         if leader is None:
             self.damage[Cause.NO_CANDIDATE].brokers |= shortfall.missing
             return {Cause.NO_CANDIDATE}
+        if outdated := {leader, *shortfall.missing} & self._not_fetching:
+            self.damage[Cause.NO_FETCH].brokers |= outdated
+            return {Cause.NO_FETCH}
         # Blame an unreachable leader only if this host reaches a follower. Otherwise its own network may be the cause.
         reaches_follower = any(self.probes[id].state is NodeState.RESPONDS for id in shortfall.missing)
         is_silent = reaches_follower and leader in self.probes and self.probes[leader].cannot_connect

@@ -64,7 +64,7 @@ def watch(monkeypatch, views, timeout_s=None):
             return trio.current_time(), error
         return trio.current_time(), None
 
-    monkeypatch.setattr(status, "quorum_view", quorum_view)
+    monkeypatch.setattr(status, "diagnosed_view", quorum_view)
     return trio.run(run, clock=trio.testing.MockClock(autojump_threshold=0))
 
 

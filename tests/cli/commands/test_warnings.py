@@ -1,6 +1,8 @@
 """`quorum status` shows what a running controller finds."""
 
+import contextlib
 import json
+import socket
 import time
 
 import attrs
@@ -14,6 +16,7 @@ from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.network.addresses import parse_server
 from tests.cli.command import dev_cluster
 from tests.controller.stepped_controller import registration
+from tests.rigs.waiting import wait_until
 
 
 def _start_broker(ready, broker_id):
@@ -24,6 +27,7 @@ def _start_broker(ready, broker_id):
     heartbeat = BrokerHeartbeatRequest(broker_id=broker_id, broker_epoch=epoch, current_metadata_offset=epoch)
     while trio.run(call_node, address, heartbeat, options).error_code is ErrorCode.request_timed_out:
         pass
+    return heartbeat
 
 
 @pytest.mark.e2e
@@ -67,3 +71,27 @@ def test_quorum_status_fails_when_the_sessions_of_all_brokers_have_expired(tmp_p
 
     assert ran.code == 10
     assert "All brokers are fenced (id 7)" in ran.err
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_a_broker_that_only_sends_heartbeats_is_named_with_its_last_failure(tmp_path, run):
+    settings = {"broker.session.timeout.ms": "600000", "quorate.early.fencing.enable": "false"}
+    spec = ClusterSpec(controllers=1, brokers=0, controller_settings=settings, metadata_version=21)
+    with dev_cluster(tmp_path / "cluster", spec) as ready:
+        address = parse_server(ready["bootstrap_controllers"])
+        heartbeat = _start_broker(ready, 7)
+
+        def failing_status():
+            trio.run(call_node, address, heartbeat, RequestOptions(timeout_ms=60_000))
+            with socket.create_connection((address.host, address.port), timeout=60) as connection:
+                connection.sendall(b"\xff" * 8)  # a negative length
+                with contextlib.suppress(ConnectionError):
+                    connection.recv(1)
+            ran = run("quorum", "status", "--json", "--bootstrap", str(address))
+            return ran.code == 10 and json.loads(ran.out)
+
+        (problem,) = wait_until(failing_status, "the status fails", within_s=90, every_s=1)["problems"]
+
+    assert problem.startswith("Broker 7 sends heartbeats, but does not fetch the metadata log")
+    assert "The last failure from the address of broker 7: " in problem

@@ -1,4 +1,4 @@
-"""The rolling restart and the removal of a broker, with the command lines that docs/operations.md prints."""
+"""The rolling restart, the failover drill and the removal of a broker, as docs/operations.md prints them."""
 
 import contextlib
 import os
@@ -135,6 +135,24 @@ class Operator:
                 os.killpg(shell.pid, signal.SIGKILL)
         log = (cluster.directory / "loop.log").read_text()
         return Ran(code, log, "", ("the", "loop")).noted_in(cluster.directory)
+
+    async def run_drill(self) -> Ran:
+        """Runs the page's failover drill in bash."""
+        (drill,) = re.findall(r"```sh\n(.*?)```", _section("Failover drill"), re.DOTALL)
+        script = f"""
+            export QUORATE_BOOTSTRAP={self._bootstrap}
+            quorate() {{ {shlex.join(self._cluster.quorate_launcher)} "$@"; }}
+            {drill}"""
+        shell = await trio.run_process(
+            ["bash", "-c", script],
+            env=environment(),
+            capture_stdout=True,
+            stderr=subprocess.STDOUT,
+            check=False,
+        )
+        return Ran(shell.returncode, shell.stdout.decode(), "", ("the", "drill")).noted_in(
+            self._cluster.directory
+        )
 
     async def restart(self, node: Node, while_stopped: Hook) -> None:
         if node.running:

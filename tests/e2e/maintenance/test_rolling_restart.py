@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import re
 
 import pytest
 import trio
@@ -143,20 +144,20 @@ class BrokersWithCredentials(Cluster):
             key: f'{module} user_broker="secret";',
         }
 
-    async def start_with(self, kind):
+    async def start_with(self, kind, ids=(101, 102, 103)):
         async def have_both_listeners():
             response = await self.ask(await self.leader(), DESCRIBE_QUORUM)
             return response and all(len(node.listeners) == 2 for node in response.nodes)
 
         await self.start()
         await self.until(have_both_listeners, "the voters have published both listeners")
-        for id in (101, 102, 103):
+        for id in ids:
             await self.launch(self.new_node(kind, self.new_place(id)), JOINING)
-        await self.until(self._is_healthy, "the brokers are unfenced")
+        await self.until(self.is_healthy, "the brokers are unfenced")
 
-    async def _is_healthy(self):
+    async def is_healthy(self):
         ran = await self.try_quorate("cluster", "health", "--bootstrap", self.bootstrap_controllers, "--json")
-        return ran.code == 0 and ran.json()["brokers"]["total"] == 3
+        return ran.code == 0 and ran.json()["brokers"]["total"] == len(self.nodes) - len(self.voters)
 
 
 @pytest.mark.parametrize("kind", [Kind.LIGHTWEIGHT, pytest.param(Kind.BROKER, marks=pytest.mark.full)])
@@ -199,3 +200,49 @@ async def test_a_typo_stops_the_loop_before_the_last_good_voter_and_its_correcti
         if kind.runs_kafka:
             await trio.to_thread.run_sync(stream.check)
             print(f"{len(stream.acknowledged)} streamed messages")  # noqa: T201
+
+
+_PASSWORDS = "listener.name.brokers.plain.sasl.jaas.config"
+_WRONG_PASSWORD = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_broker="typo";'
+
+
+async def test_the_drill_tries_each_voter_and_finds_a_password_that_health_cannot_see(tmp_path):
+    layout = Layout(controller_kind=Kind.QUORATE, controller_settings={"broker.session.timeout.ms": "12000"})
+    async with BrokersWithCredentials(tmp_path, layout) as cluster:
+        await cluster.start_with(Kind.LIGHTWEIGHT, ids=(101,))
+        operator = Operator(cluster, cluster.bootstrap_controllers)
+
+        passed = (await operator.run_drill()).checked().out
+        assert {*re.findall(r"Moved the leadership from controller \d to controller (\d)", passed)} == {
+            *"123"
+        }
+        assert passed.endswith("The cluster is healthy.\n")
+        assert "The list " not in passed
+
+        cluster.nodes[2].override({_PASSWORDS: _WRONG_PASSWORD})
+        await operator.restart(cluster.nodes[2], trio.lowlevel.checkpoint)
+        await cluster.until(cluster.is_healthy, "health passes")
+        assert "Controller 2 does not serve all brokers" in (await operator.run_drill()).checked(1).out
+
+
+async def test_the_status_at_a_broker_that_cannot_authenticate_blames_that_broker(tmp_path):
+    async with BrokersWithCredentials(
+        tmp_path, Layout(controller_kind=Kind.QUORATE, controllers=1)
+    ) as cluster:
+        await cluster.start_with(Kind.LIGHTWEIGHT, ids=(101,))
+        cluster.nodes[1].override({_PASSWORDS: _WRONG_PASSWORD})
+        await Operator(cluster, cluster.bootstrap_controllers).restart(
+            cluster.nodes[1], trio.lowlevel.checkpoint
+        )
+        broker = cluster.nodes[101].place.advertised
+
+        async def diagnosis():
+            ran = await cluster.try_quorate(
+                "quorum", "status", "--json", "--bootstrap", broker, "--timeout", 4
+            )
+            return ran.code == 10 and "although" in ran.out and ran.json()["problems"]
+
+        problems = await cluster.until(diagnosis, "the status names the leader")
+
+    assert problems[0] == f"the broker at {broker} cannot reach the controllers, although controller 1 leads"
+    assert problems[1].startswith("the controllers configured there are 127.0.0.1:")

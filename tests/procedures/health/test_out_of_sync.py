@@ -238,3 +238,18 @@ def test_a_follower_that_does_not_respond_gets_no_second_remedy_while_its_lag_is
     assert "Broker 2 is unfenced; b:2 did not respond." in screen
     assert "the disks of broker 2" in screen
     assert "advertised.listeners" not in screen
+
+
+@pytest.mark.parametrize("broker_id", [1, 2])
+def test_the_lag_of_a_broker_that_does_not_fetch_metadata_is_not_blamed_on_its_disks(broker_id):
+    probes = dict.fromkeys((1, 2), BrokerProbe(False, NodeState.RESPONDS))
+    diagnosis = Diagnosis(probes, {}, {broker_id: MetadataLag(5, 60_000)}, not_fetching={broker_id})
+    assert not diagnosis.damage  # the leader's report is the problem
+
+    topic = TopicHealth(name="orders", id=uuid.UUID(int=1), partitions=1)
+    topic.add(Partition("orders", 0, 1, (1, 2), (1,)), 2)
+    diagnosis.add_topic(topic)
+
+    (problem,) = problems_of(survey.Survey(diagnosis=diagnosis))
+    assert problem.text.startswith(f"Broker {broker_id} is not fetching the metadata log")
+    assert "disk" not in str(problem)

@@ -82,7 +82,9 @@ def _summaries(survey: Survey) -> dict[str, str | None]:
     summaries: dict[str, str | None] = dict.fromkeys(("voters", "brokers", "partitions", "moves"))
     if survey.zookeeper_mode:
         summaries["voters"] = "none: the metadata is in ZooKeeper, which is not checked"
-    if voters := _voters(survey):
+    if survey.quorum and survey.quorum.cut_off:
+        summaries["voters"] = "no active controller that the given brokers can reach"
+    elif voters := _voters(survey):
         summaries["voters"] = (
             "no active controller"
             if voters["leader_id"] is None

@@ -7,6 +7,7 @@ from typing import Annotated, Final
 import trio
 import typer
 
+from quorate.admin.client.cut_off_brokers import diagnosed_view
 from quorate.admin.client.node_state import NodeState
 from quorate.admin.client.quorum_health import (
     DISPLAY_NAMES,
@@ -15,7 +16,7 @@ from quorate.admin.client.quorum_health import (
     QuorumView,
     Replica,
 )
-from quorate.admin.client.quorum_view import check_reachable, quorum_view
+from quorate.admin.client.quorum_view import check_reachable
 from quorate.admin.client.running_brokers import has_guardrails, with_broker_findings, with_broker_notes
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import node_names, plural
@@ -37,7 +38,7 @@ _UNREACHABLE_WAIT_S: Final = 30
 @cluster_command
 async def status(session: CommandSession) -> None:
     """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
-    view = await with_broker_findings(session, await quorum_view(session))
+    view = await with_broker_findings(session, await diagnosed_view(session))
     view = await with_broker_notes(session, view)
     if view.leader_id is not None and not view.is_ensemble and await has_guardrails(session):
         view = await with_guardrail_warnings(session, view)
@@ -52,6 +53,8 @@ _TITLES = ("NODE", "ROLE", "STATE", "ADDRESS", "LOG END", "LAG", "CAUGHT UP")
 
 
 def headline(view: QuorumView) -> str:
+    if view.cut_off is not None:
+        return f"Cluster {view.cluster_id or '(unknown)'} has no active controller that the given brokers can reach."
     if view.leader_id is None:
         return f"Cluster {view.cluster_id or '(unknown)'} has no active controller."
     recovered = "" if view.recovery_id is None else f"\nRecovery id: {uuid_to_text(view.recovery_id)}."
@@ -165,7 +168,7 @@ class _UnreachableVoters:
 async def _watch_once(session: CommandSession) -> tuple[QuorumView | None, ExplainedError | None]:
     """Asks the quorum, and prints one line. Returns the status, if any, and the error if it is not healthy."""
     try:
-        view = await quorum_view(session)
+        view = await diagnosed_view(session)
     except (cluster_client.NoResponse, RequestRejected) as error:
         failure = translate(error)
         session.printer.line({"time": _now(), "error": failure.document()}, f"{_now()}  {failure.what}")
