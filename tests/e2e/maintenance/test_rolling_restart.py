@@ -213,9 +213,9 @@ async def test_the_drill_tries_each_voter_and_finds_a_password_that_health_canno
         operator = Operator(cluster, cluster.bootstrap_controllers)
 
         passed = (await operator.run_drill()).checked().out
-        assert {*re.findall(r"Moved the leadership from controller \d to controller (\d)", passed)} == {
-            *"123"
-        }
+        assert re.findall(r"Every unfenced broker has reached it.\n.*?leader (\d)", passed, re.DOTALL) == [
+            *"1231"
+        ]
         assert passed.endswith("The cluster is healthy.\n")
         assert "The list " not in passed
 

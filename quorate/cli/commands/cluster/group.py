@@ -33,10 +33,10 @@ async def cluster_id(session: CommandSession) -> None:
 async def health(session: CommandSession) -> None:
     """Shows whether anything is wrong with the cluster.
 
-    Checks the voters, the brokers with their disks, SCRAM users and min.insync.replicas, the partitions and the running
-    moves. Each problem is a cause, with its consequences and a remedy. If it finds none, but lacks a fact that could
-    show one, it cannot tell: a running node may be out of this host's reach, or an ACL may hide a topic. Warnings do
-    not change the exit code.
+    Checks the voters, the brokers with their disks, lists of controllers, SCRAM users and min.insync.replicas, the
+    partitions and the running moves. Each problem is a cause, with its consequences and a remedy. If it finds none, but
+    lacks a fact that could show one, it cannot tell: a running node may be out of this host's reach, or an ACL may hide
+    a topic. Warnings do not change the exit code.
 
     Exit code 10 if there is a problem, 1 if it cannot tell, and 3 if no node responds.
     """
