@@ -4,6 +4,7 @@ endpoints it publishes in the voter set.
 drift.py        compares its configuration with those of the other voters
 lockouts.py     notices brokers that cannot reach it, whatever the cause
 preference.py   combines both for Raft, which acts on them in `raft/core/safeguards/handover.py`
+followers.py    tells the leader which other voters could take over, for `cluster ok-to-stop`
 entry.py        keeps untested addresses out of its entry
 entry_watch.py  applies those rules while it runs
 probes.py       connects to brokers, and to this controller's own addresses

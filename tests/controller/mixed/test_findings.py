@@ -1,13 +1,16 @@
 """The rules for a controller beside Kafka's: what the log rules out, and which settings must be equal."""
 
+import json
+
 import attrs
 import pytest
 from immutables import Map
 
+from quorate.controller.findings import HealthProblem
 from quorate.controller.mixed.compared_settings import ComparedSettings, NodeReport
-from quorate.controller.mixed.findings import image_findings, static_voters
+from quorate.controller.mixed.findings import VoterSeverity, image_findings, static_voters
 from quorate.controller.mixed.settings_check import settings_findings
-from quorate.metadata.ids import ZERO_UUID, NodeId
+from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.settings import FeaturesImage
@@ -89,6 +92,22 @@ def test_a_finding_names_all_controllers_that_it_holds_for():
     (finding,) = settings_findings(settings(3, {}), kafkas)
 
     assert finding.what == "num.partitions is 1 on Quorate controller 3, and 2 on Kafka controllers 1, 4."
+
+
+def test_a_report_of_a_later_release_is_read_without_what_is_unknown():
+    report = NodeReport(
+        settings=settings(3, {}).without_secrets(),
+        findings=(attrs.evolve(static_voters(), severity=VoterSeverity.UNKNOWN),),
+        advertised=(Endpoint("CONTROLLER", "host", 9093),),
+        lockout=HealthProblem("lockout", "Any wording.", is_outage=True),
+    )
+    document = json.loads(report.text())
+    for part in (document, document["settings"], document["lockout"], document["findings"][0]):
+        part["later"] = 1
+    document["advertised"][0].append("later")
+    document["findings"][0]["severity"] = "later"
+
+    assert NodeReport.parse(json.dumps(document)) == report
 
 
 def test_a_report_arrives_whole_except_for_its_secrets():

@@ -360,6 +360,8 @@ async def test_own_client_reports_why_authentication_failed(
             ):
                 pass
         assert failed.value.failure.kind is FailureKind.AUTHENTICATION_FAILED
+        rejected_user = None if why == "zero byte" else "alice"
+        assert failed.value.with_remark("More").copy().failure.rejected_user == rejected_user
         assert "Check" in str(failed.value) or "zero byte" in str(failed.value)
 
 

@@ -2,12 +2,15 @@
 
 import functools
 
+import attrs
 import trio
 
 from quorate.cli.terminal.command import credentials_from
 from quorate.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
+from quorate.controller.mixed import peer_watch
+from quorate.controller.mixed.scram_restriction import SCRAM_RESTRICTION
 from quorate.network.addresses import Address
 from quorate.network.security import jaas
 from tests.controller.recorded_kafka import CLUSTER_ID
@@ -41,7 +44,9 @@ listener.name.c.scram-sha-256.sasl.jaas.config={jaas.SCRAM} required username="s
     return path
 
 
-async def test_a_standby_follows_by_scram_and_is_not_added(run, tmp_path):
+async def test_a_standby_follows_by_scram_and_is_not_added(run, tmp_path, monkeypatch):
+    # The standby may run a release that words the finding differently from the command's.
+    monkeypatch.setattr(peer_watch, "SCRAM_RESTRICTION", attrs.evolve(SCRAM_RESTRICTION, what="Reworded."))
     port, own_port, stop = free_port(), free_port(), trio.Event()
     voter = controller_file(tmp_path, 1, port, port, "PLAIN")
     standby = controller_file(tmp_path, 2, own_port, port, SCRAM)
@@ -55,7 +60,7 @@ async def test_a_standby_follows_by_scram_and_is_not_added(run, tmp_path):
         """The standby reports its findings once it has replayed the log."""
         ran = await run_beside(run, "quorum", "add-controller", 2, *reach)
         assert ran.code != 0
-        return "logs in by SCRAM" in ran.err
+        return "Reworded." in ran.err
 
     async with trio.open_nursery() as nursery:
         for path in (voter, standby):
