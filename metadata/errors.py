@@ -9,6 +9,7 @@
 """
 
 import enum
+from typing import Final
 
 from quorate.metadata.explained import ExplainedError, one_line
 
@@ -221,6 +222,10 @@ class RemoteProtocolError(ExplainedError):
         super().__init__("The server violated the Kafka protocol.", why=why, remedy=remedy, brief=why)
 
 
+DENIALS: Final = frozenset(code for code in ErrorCode if code.name.endswith("_authorization_failed"))
+"""The error codes with which a node says that a principal lacks a permission."""
+
+
 class RequestRejected(ExplainedError):
     """Raised to answer a request with an error code. `message` says what, where, why and what to do."""
 
@@ -233,6 +238,7 @@ class RequestRejected(ExplainedError):
         super().__init__(f"{name.upper()}: {message}", remedy=remedy, brief=f"{name}: {message}")
         self.code = code
         self.message = message
+        self.is_denial = code in DENIALS
 
 
 def check(condition: bool, why: str) -> None:

@@ -36,6 +36,8 @@ class ExplainedError(Exception):
     """
 
     kind: ErrorKind = ErrorKind.REFUSED
+    is_denial = False
+    """Whether a node has denied the request because the principal lacks a permission."""
     library_remedy: str | None = None
     """The remedy for a caller of the library, if the usual one names the command's options."""
 

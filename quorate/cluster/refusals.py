@@ -29,6 +29,7 @@ class NoQuorum(LogRefused):
 class NotAuthorized(LogRefused):
     """The client's principal is not allowed to read the metadata log."""
 
+    is_denial = True
     library_remedy = "have an administrator allow this client's principal these two operations"
 
     def __init__(self, where: str) -> None:

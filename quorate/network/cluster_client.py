@@ -162,6 +162,8 @@ class OutcomeUnknown(NoResponse):
 class DiscoveryDenied(NoResponse):
     """Every reachable node is a Kafka controller that denies DescribeCluster. The quorum may well have a leader."""
 
+    is_denial = True
+
     def __init__(self, reasons: dict[Address, str]) -> None:
         super().__init__("This principal may not look up the active controller", reasons, ErrorKind.REFUSED)
         self.remedy = "name a broker with --bootstrap, or use a principal with ALTER on the cluster"

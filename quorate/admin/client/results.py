@@ -6,7 +6,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.metadata.command_errors import Refused, TimedOut
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import DENIALS, ErrorCode
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.printable import Lines, printable
 
@@ -74,11 +74,10 @@ def check_response(what: str, code: ErrorCode, message: str | None, remedy: str 
     """
     if code is not ErrorCode.none:
         kind: type[ExplainedError] = TimedOut if code is ErrorCode.request_timed_out else Refused
-        raise kind(
-            what,
-            why=printable(ItemError(item="", code=code, message=message).text()),
-            remedy=remedy or _REMEDIES.get(code),
-        )
+        why = printable(ItemError(item="", code=code, message=message).text())
+        error = kind(what, why=why, remedy=remedy or _REMEDIES.get(code))
+        error.is_denial = code in DENIALS
+        raise error
 
 
 def _capital(text: str) -> str:
