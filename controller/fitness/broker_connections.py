@@ -13,6 +13,7 @@ import attrs
 from quorate.controller.findings import HealthProblem
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed, one_line
+from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.network.call import Call
 from quorate.network.handshakes import Handshake
@@ -64,7 +65,7 @@ class BrokerConnections:
     def __init__(self, machine: ControllerMachine, node: RaftNode) -> None:
         self._machine = machine
         self._node = node
-        self._brokers: dict[int, _Broker] = {}
+        self._brokers: dict[NodeId, _Broker] = {}
         self._failures: dict[str, _Failure] = {}
         """The last failure from each address that sends heartbeats."""
 
@@ -75,7 +76,7 @@ class BrokerConnections:
         broker.last_heartbeat_ms = self._node.now_ms()
         if call.client_host not in self._failures:
             self._failures[call.client_host] = _Failure()
-        registration = self._machine.image.cluster.brokers.get(request.broker_id)
+        registration = self._machine.image.cluster.brokers.get(NodeId(request.broker_id))
         # A fenced broker may be starting, and one in ZooKeeper mode needs no log.
         must_fetch = registration and not registration.fenced and not registration.is_migrating_zk_broker
         # A broker whose disk hangs stops fetching too, but it keeps its connection.
@@ -106,7 +107,7 @@ class BrokerConnections:
         hosts = {broker.heartbeats.host for broker in self._brokers.values() if broker.heartbeats}
         self._failures = {host: failure for host, failure in self._failures.items() if host in hosts}
 
-    def of_unfenced_brokers(self) -> Iterator[tuple[int, BrokerConnection]]:
+    def of_unfenced_brokers(self) -> Iterator[tuple[NodeId, BrokerConnection]]:
         """Yields the connections for heartbeats and for fetches, with the broker's id. They may have closed since."""
         for id, broker in self._unfenced():
             for connection in (broker.heartbeats, broker.fetches):
@@ -128,12 +129,12 @@ class BrokerConnections:
             yield _no_fetch(self._node.id, dict(sorted(failures.items())))
 
     def _entry(self, broker_id: int) -> _Broker | None:
-        broker = self._brokers.get(broker_id)
+        broker = self._brokers.get(NodeId(broker_id))
         if broker is None and self._node.leads and broker_id in self._machine.image.cluster.brokers:
-            broker = self._brokers[broker_id] = _Broker()
+            broker = self._brokers[NodeId(broker_id)] = _Broker()
         return broker
 
-    def _unfenced(self) -> Iterator[tuple[int, _Broker]]:
+    def _unfenced(self) -> Iterator[tuple[NodeId, _Broker]]:
         registered = self._machine.image.cluster.brokers if self._node.leads else {}
         for id, broker in self._brokers.items():
             if broker.heartbeats and id in registered and not registered[id].fenced:
