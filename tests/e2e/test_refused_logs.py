@@ -74,3 +74,21 @@ async def test_a_longer_log_stays_refused_until_it_is_set_aside(make_cluster: Ma
         with trio.fail_after(WITHIN_S):
             while not await is_refused(cluster, 1, 204, 50, epoch + 100):
                 pass
+
+
+async def test_a_shorter_log_of_the_same_epoch_is_refused_unless_its_records_were_sent(
+    make_cluster: MakeCluster,
+) -> None:
+    async with make_cluster(controllers=1, brokers=0) as cluster:
+        status = await status_when_serving(cluster)
+        epoch, end = status["leader_epoch"], status["high_watermark"]
+
+        assert await is_refused(cluster, 1, 201, end, epoch)
+        status = await status_when_serving(cluster)
+        assert any("Broker 201 gets no metadata" in problem for problem in status["problems"])
+        assert status["leader_epoch"] == epoch
+
+        # A new broker gets the log, and another one starts from a copy of its directory.
+        assert not await is_refused(cluster, 1, 202, 0, epoch)
+        assert not await is_refused(cluster, 1, 203, end, epoch)
+        assert await is_refused(cluster, 1, 201, end, epoch)

@@ -15,9 +15,7 @@ then has other records at equal offsets and epochs, and Raft's log matching no l
 
 The side without a majority stops, and keeps its log: it may be the last copy of acknowledged records. Kafka nodes
 send none of these fields. A controller judges Kafka brokers by `lacks_record`, before Raft sees them.
-
-The leader can miss the conflict with a Kafka broker's log if its own has grown past that offset in the same epoch,
-retention has removed the offset, voters were removed, or the quorum includes Kafka controllers.
+`controller/refused_logs.py` says when it can miss the conflict with such a broker's log.
 
 Writes: `fetch_at_ms`, `role`.
 """

@@ -187,8 +187,7 @@ async def test_no_acknowledged_message_is_lost_after_a_second_bootstrap(tmp_path
         assert len((await cluster.report()).current_voters) == 3
 
 
-async def test_a_configured_id_does_not_protect_brokers_that_all_return_late(tmp_path):
-    """This is the limit that the manual and the status warn of."""
+async def test_a_broker_is_refused_after_the_new_log_has_passed_its_own_in_the_same_epoch(tmp_path):
     needs("java")
     async with BootstrappedCluster(tmp_path, size=1, has_configured_id=True) as cluster:
         await cluster.start_with_messages()
@@ -199,9 +198,8 @@ async def test_a_configured_id_does_not_protect_brokers_that_all_return_late(tmp
         await cluster.grow_log_past(old_end)
         await broker.start()
 
-        def has_both_histories():
-            log = b"".join(path.read_bytes() for path in (broker.files.data / METADATA_LOG).glob("*.log"))
-            return TOPIC.encode() in log and b"producer_byte_rate" in log
-
-        await cluster.until(has_both_histories, "the broker appends the new quorum's records to its old log")
-        assert await cluster.partitions(TOPIC) == []
+        await cluster.until_rejected(broker)
+        log = b"".join(path.read_bytes() for path in (broker.files.data / METADATA_LOG).glob("*.log"))
+        assert TOPIC.encode() in log
+        assert b"producer_byte_rate" not in log
+        assert cluster.strays() == []

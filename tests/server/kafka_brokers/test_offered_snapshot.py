@@ -97,6 +97,8 @@ async def test_the_first_offer_is_delivered_despite_a_timeout_and_newer_snapshot
         await rig.until_leader()
         rig.node._retention_limits = RetentionLimits(max_bytes=0)
         service = KafkaBrokerService(rig.node, KafkaSnapshots(rig.log, tmp_path, rig.node.space), "c")
+        sent_ends = set()
+        service.on_sent = lambda _replica_id, end: sent_ends.add(end)
         nursery.start_soon(service.run)
         broker = NewBroker(rig, service)
         first = await write_snapshot(rig)
@@ -119,5 +121,6 @@ async def test_the_first_offer_is_delivered_despite_a_timeout_and_newer_snapshot
             await write_snapshot(rig)
 
         assert (offer.end_offset, received) == (first.offset, expected)
+        assert sent_ends == {first.offset}  # otherwise the broker's next Fetch would be refused
         assert unread not in rig.log.summary().snapshots
         nursery.cancel_scope.cancel()
