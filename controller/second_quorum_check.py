@@ -7,7 +7,8 @@ sees. So a sole voter queries its other bootstrap servers before it serves, and 
 The real quorum may have no leader, and its log does not grow meanwhile. So if the other quorum lists a former
 directory of this node, the older log wins. Otherwise a quorum with several voters, a leader and a longer log wins.
 
-This check never stops a quorum that was created by `storage recover` or `storage restore`.
+This check never stops a quorum that was created by `storage recover` or `storage restore`. A voter that has
+no other bootstrap server learns of the other quorum only when that one calls it (`second_quorum_calls`).
 """
 
 import contextlib

@@ -115,6 +115,8 @@ class PeerLinks:
     ) -> None:
         """Creates the links. Without the `kafka` dialect, the node sends nothing to Kafka controllers."""
         self.traffic = Traffic()
+        self.on_wrong_replica: Callable[[SendRequest], None] = lambda request: None
+        """A callback for each request that was not sent, because another replica has its receiver's address."""
         self._kafka = kafka
         self._remedies = remedies
         self._node_id = node_id
@@ -348,6 +350,8 @@ class PeerLinks:
         peer, is_another_node = request.peer, failure.kind is FailureKind.WRONG_REPLICA
         if request.correlation == self._awaited_fetch:
             self._awaited_fetch = None
+        if is_another_node:
+            self.on_wrong_replica(request)
         # A replica that does not respond is sought at all known addresses. Other nodes are expected there.
         was_sought = is_another_node and (peer.is_guess or peer.must_identify)
         if failure.kind is not FailureKind.CLOSED and not was_sought:  # CLOSED: by this node, not by the peer

@@ -20,7 +20,9 @@ from quorate.network.addresses import Address
 from quorate.network.cluster_client import open_client
 from quorate.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
 from quorate.server.reported_quorums import ReportedQuorum
+from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
+from tests.e2e.recovering import document_of
 from tests.rigs.commands import quorate
 
 pytestmark = pytest.mark.e2e
@@ -28,6 +30,7 @@ pytestmark = pytest.mark.e2e
 FOUNDER = ReplicaKey(1, uuid.UUID(int=1000))
 FORMER, SECOND, THIRD = (ReplicaKey(id, uuid.UUID(int=2000 + id)) for id in (1, 2, 3))
 STOPS = "its cluster already has another quorum"
+TWO_QUORUMS = "This cluster has two quorums"
 
 
 @pytest.mark.parametrize(
@@ -188,8 +191,31 @@ async def test_an_empty_founder_does_not_serve_beside_a_peer_without_a_leader(
         assert "listening" not in founder.files.log.read_text()
 
 
+@pytest.mark.slow
+async def test_a_founder_without_peers_fails_health_when_the_real_quorum_calls_it(
+    make_cluster: MakeCluster,
+) -> None:
+    async with make_cluster(controllers=3, brokers=0) as cluster:
+        founder, files = cluster.node(1), cluster.files
+        settings = founder.files.config.read_text()
+        founder.files.config.write_text(settings.replace(files.bootstrap_controllers, founder.files.address))
+        await found_again(founder, files.cluster_id)
+
+        await founder.start()
+        await until_logged(founder, TWO_QUORUMS)
+
+        status = await document_of("quorum", "status", *reach(files, founder.files.address), code=10)
+        assert any(TWO_QUORUMS in problem for problem in status["problems"])
+        assert all(node.running for node in cluster.controllers)
+        assert not any(TWO_QUORUMS in cluster.node(id).files.log.read_text() for id in (2, 3))
+
+
 async def until_listening(node: NodeProcess) -> None:
+    await until_logged(node, "listening")
+
+
+async def until_logged(node: NodeProcess, text: str) -> None:
     with trio.fail_after(WITHIN_S):
-        while "listening" not in node.files.log.read_text():
+        while text not in node.files.log.read_text():
             assert node.running, node.files.log.read_text()
             await trio.sleep(0.05)
