@@ -10,7 +10,6 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.client.controller_lists import controller_list, controller_list_request
 from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.client.quorum_health import CutOffBrokers, QuorumView, Replica
 from quorate.admin.client.quorum_view import is_from_ensemble, kind_of, quorum_view
@@ -23,6 +22,7 @@ from quorate.network.addresses import Address, parse_server
 from quorate.network.failures import Failure
 from quorate.network.sides import Side
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
+lazy from quorate.admin.client.controller_lists import controller_list, controller_list_request
 
 _NOT_FORWARDED: Final = (ErrorCode.unknown_server_error, ErrorCode.request_timed_out)
 """A broker's responses after the controller has rejected its certificate or credentials, and after a timeout."""

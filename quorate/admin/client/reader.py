@@ -31,7 +31,6 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ErrorKind, ExplainedError
-from quorate.metadata.records.features import ELR_VERSION
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NeedsBroker
 lazy from quorate.admin.client.cut_off_brokers import diagnosed_view
@@ -44,6 +43,7 @@ lazy from quorate.admin.client.logged_values import (
     logged_topics,
 )
 lazy from quorate.admin.client.node_state import listed_registrations, probe_brokers
+lazy from quorate.metadata.records.features import ELR_VERSION
 
 if TYPE_CHECKING:  # these imports are slow, and most commands do not need them
     from quorate.admin.client.node_state import BrokerProbe
