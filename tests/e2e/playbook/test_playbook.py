@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _PAGE: Final = "kafka-configuration.md"
 _TEXT: Final = (ROOT / "docs" / _PAGE).read_text()
-_CONFIGURATION, _FOR_OLDER_BROKERS = re.findall(r"```properties\n(.*?)```", _TEXT, re.DOTALL)
+_CONFIGURATION, _FOR_OLDER_BROKERS, _CLUSTER_ID = re.findall(r"```properties\n(.*?)```", _TEXT, re.DOTALL)
 _KAFKA_PLAYBOOK: Final = pathlib.Path(__file__).with_name("playbook.sh").read_text()
 _ALL_ROLES: Final = "controller broker health_check"
 _BROKERS: Final = "10.0.0.1:9092,10.0.0.2:9092,10.0.0.3:9092"
@@ -48,7 +48,10 @@ class Operator:
         self.terminal = terminal
         self._directory = directory
         (directory / "playbook.sh").write_text(playbook)
-        terminal.run(f"export CONTROLLER_CUSTOM_PROPERTIES={shlex.quote(custom)}")
+        self.customize(custom)
+
+    def customize(self, properties: str) -> None:
+        self.terminal.run(f"export CONTROLLER_CUSTOM_PROPERTIES={shlex.quote(properties)}")
 
     def play(self, roles: str) -> None:
         self.terminal.run(f"bash playbook.sh {roles}")
@@ -130,6 +133,12 @@ def test_the_controllers_of_the_playbook_form_a_quorum_and_replace_a_lost_disk(t
     assert [host_id for host_id in HOST_IDS if before[host_id] != after[host_id]] == [1]
     written = (tmp_path / "host-1/controller.properties").read_text()
     assert written.replace(f"{tmp_path}/host-1", "/var/lib/kafka").split() == _CONFIGURATION.split()
+
+    operator.customize(_CLUSTER_ID)
+    operator.lose_disk(2)
+    operator.play("controller")
+
+    assert operator.check_quorum()[2] != after[2]
 
 
 @pytest.mark.full
