@@ -21,6 +21,7 @@ from quorate.procedures.recovery.disks import Disks, StoredReplica
 from quorate.procedures.recovery.remarks import SILENT_HOST_DELAY, is_accepted
 from quorate.procedures.recovery.throttles import throttle_warnings
 from quorate.raft.core.safeguards.recovery_ids import EPOCHS_SKIPPED
+from quorate.server.conditions import ConditionKind
 
 Partition = tuple[str, int]
 
@@ -32,7 +33,7 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
         return
     if recovery.has_counters_to_raise(image):
         yield "The active controller has not raised all epochs yet. Wait for it."
-    if recovery.holds_kafka_brokers(image) and recovery.KAFKA_BROKERS_BLOCKED not in view.problems():
+    if recovery.holds_kafka_brokers(image) and not view.remarks_on(ConditionKind.HOLDS_KAFKA_BROKERS):
         yield recovery.KAFKA_BROKERS_BLOCKED
     yield from _missing_voters(view, image, wanted_voters)
     if recovery.holds_kafka_brokers(image):

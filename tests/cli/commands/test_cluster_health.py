@@ -32,6 +32,7 @@ from quorate.procedures.health.problems import problems_of
 from quorate.procedures.health.topic_health import Condition, TopicHealth
 from quorate.procedures.health.topic_scan import scan_health
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.conditions import ConditionKind
 from tests.cli.command import dev_cluster
 
 
@@ -257,6 +258,24 @@ def test_the_conditions_of_a_partition(partition, min_isr, expected):
 )
 def test_a_controllers_own_default_never_counts(source, leader, expected):
     assert BrokerDefaults({101: 3}, at_controller=True).effective(Setting(2, source), leader) == expected
+
+
+@pytest.mark.parametrize("is_fenced", [True, False])
+def test_the_remark_that_all_brokers_are_fenced_is_not_repeated_in_any_words(is_fenced):
+    quorum = QuorumView(
+        cluster_id="c",
+        leader_id=1,
+        leader_epoch=1,
+        high_watermark=1,
+        replicas=(),
+        remarks=("Reworded.", "Another problem."),
+        remark_kinds=frozenset({(ConditionKind.ALL_FENCED, "Reworded.")}),
+    )
+    diagnosis = Diagnosis({7: attrs.evolve(_DEAD, is_fenced=is_fenced)}, {})
+
+    problem = problems_of(Survey("c", quorum, diagnosis=diagnosis))[0]
+
+    assert [problem.text, *problem.details] == [*quorum.remarks[is_fenced:]]
 
 
 def test_the_report_of_large_damage_is_short():

@@ -7,6 +7,7 @@ import shutil
 from functools import partial
 from types import SimpleNamespace
 
+import attrs
 import pytest
 import trio
 
@@ -24,6 +25,7 @@ from quorate.metadata.protocol.table import encode_request
 from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.addresses import parse_server
 from quorate.network.background import background_tasks
+from quorate.network.failures import Failure
 from quorate.network.ports import HeldPorts
 from quorate.network.security.client_authentication import ClientAuthenticator
 from quorate.network.security.jaas import LoginEntry
@@ -32,7 +34,9 @@ from quorate.raft.core.events import Fitness
 from quorate.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
 from quorate.raft.messages_codec import request_to_wire
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.server.conditions import Condition, ConditionKind, conditions_of
 from quorate.server.observations import NODE_REPORT
+from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.rigs.cluster import new_id
 from tests.rigs.commands import call_main, quorate_async
 from tests.rigs.waiting import until
@@ -245,7 +249,9 @@ async def test_a_lockout_fails_the_checks_until_the_voter_restarts(tmp_path, mon
         await soon(quorum.hears_broker)
         await soon(lambda: quorum.said_by(3).count("up the leadership") == 2)  # for the brokers' clients
 
-        assert (await view_at(BROKER)).locking_out == {1, 2}
+        relayed = await view_at(BROKER)
+        assert relayed.locking_out == {1, 2}
+        assert relayed.remarks_on(ConditionKind.LOCKS_OUT) == {*relayed.remarks}
         watch = await quorum.command("quorum", "watch", "--until-healthy", "--count", "1")
         health = await quorum.command("cluster", "health", "--json")
         (problem,) = json.loads(health.out)["problems"]
@@ -288,12 +294,32 @@ async def test_the_last_voter_that_enforces_the_acls_may_not_stop(tmp_path, monk
     async def ask(id, *options):
         return await quorum.command("cluster", "ok-to-stop", "--controller", str(id), *options, timeout_s=10)
 
-    async with running(tmp_path, monkeypatch) as quorum:
+    async def conditions_at_broker():
+        response = await call_node(
+            parse_server(quorum.first[BROKER]), DESCRIBE_QUORUM, RequestOptions(timeout_ms=60_000)
+        )
+        return set() if isinstance(response, Failure) else conditions_of(response)
+
+    async def is_reported():
+        return await conditions_at_broker() == {
+            Condition(ConditionKind.REFUSES_TO_LEAD, 1),
+            Condition(ConditionKind.REFUSES_TO_LEAD, 2),
+            Condition(ConditionKind.FIT_TO_LEAD, 3),
+        }
+
+    findings = FitnessWatch.findings
+    monkeypatch.setattr(
+        FitnessWatch,
+        "findings",
+        lambda watch: (attrs.evolve(finding, text="Reworded.") for finding in findings(watch)),
+    )
+    async with running(tmp_path, monkeypatch, with_broker=True) as quorum:
         acl = ("--allow-principal", "User:app", "--operation", "Read", "--topic", "orders")
         (await quorum.command("acls", "add", *acl)).checked()
         for id in (1, 2):
             await quorum.restart(id, {"authorizer.class.name": None})
         await quorum.until_fitness(Fitness.UNFIT, Fitness.UNFIT, FIT)
+        await soon(is_reported)
 
         (await ask(1, "--wait")).checked()
         assert "only voters 1, 2 would be left" in (await ask(3, "--wait")).checked(10).transcript

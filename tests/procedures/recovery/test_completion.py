@@ -28,6 +28,7 @@ from quorate.procedures.recovery.inventories import read_inventories
 from tests.controller.recorded_kafka import CLUSTER_ID
 from tests.procedures.mixed_quorum.described_kafka import DescribedKafka
 from tests.procedures.offline_migration.hosts import CLUSTER
+from tests.procedures.recovery.site import guard_of
 
 
 def view_of(*, voters=3, fetching=(1, 2, 3), kind=None):
@@ -74,6 +75,16 @@ def test_brokers_that_are_held_back_are_not_called_absent(site):
 
     (held,) = steps(site.start().image, fetching=())
     assert "held back" in held
+
+
+def test_the_hold_is_not_repeated_if_the_quorum_reports_it_in_any_words(site):
+    site.restore()
+    image = site.start().image
+    (finding,) = guard_of(image).findings(image, 0)
+    remark_kinds = frozenset((condition.kind, "Reworded.") for condition in finding.conditions)
+    view = attrs.evolve(view_of(fetching=()), remarks=("Reworded.",), remark_kinds=remark_kinds)
+
+    assert [*unfinished_steps(view, image, None)] == []
 
 
 def test_partitions_that_are_shorter_than_on_the_disks_or_unknown_are_named(site):
