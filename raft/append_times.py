@@ -7,6 +7,7 @@ epoch, which can occur after disks were restored from old copies.
 from typing import Final
 
 from quorate.metadata.ids import Offset
+from quorate.raft.core.damage import DamagedRecords
 from quorate.raft.core.log_interface import Log
 from quorate.raft.core.messages import UNKNOWN_TIME
 
@@ -21,7 +22,10 @@ def append_time_before(log: Log, offset: Offset) -> int:
     """
     summary = log.summary()
     if summary.start < offset <= summary.end.offset:
-        (batch,) = log.read(Offset(offset - 1), summary.end.offset, 1, 1)
+        try:
+            (batch,) = log.read(Offset(offset - 1), summary.end.offset, 1, 1)
+        except DamagedRecords:
+            return UNKNOWN_TIME
         return max(UNKNOWN_TIME, batch.append_time_ms) if batch.end_offset == offset else INSIDE_A_BATCH
     if offset != summary.start:
         return UNKNOWN_TIME

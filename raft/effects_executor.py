@@ -17,6 +17,7 @@ import attrs
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import CorruptBatch
+from quorate.raft.core.damage import DamagedRecords
 from quorate.raft.core.effects import (
     Effects,
     Flush,
@@ -197,11 +198,15 @@ def _with_data(log: Log, response: Response) -> Response:
     """Reads the log batches or the snapshot chunk that the response names."""
     match response:
         case FetchResponse(read=read) if read is not None:
+            try:
+                batches = tuple(log.read(read.start, read.end, read.max_bytes, MAX_BATCHES_PER_READ))
+            except DamagedRecords:
+                batches = ()  # the replica asks again, and gets a snapshot once there is one (`damage_repair`)
             return FetchResponse(
                 leader=response.leader,
                 high_watermark=response.high_watermark,
                 log_start=response.log_start,
-                batches=tuple(log.read(read.start, read.end, read.max_bytes, MAX_BATCHES_PER_READ)),
+                batches=batches,
                 recovery_id=response.recovery_id,
                 history_id=response.history_id,
                 began_ms=response.began_ms,

@@ -201,15 +201,18 @@ class Snapshotter:
         self._began_ms = self._not_before_ms = 0
         self._backoff_ms = _RETRY_MS
 
-    def is_due(self, now_ms: int) -> bool:
-        return self._covered_bytes is None and now_ms >= self._not_before_ms and self.schedule.due(now_ms)
+    def is_due(self, now_ms: int, *, repairs_damage: bool = False) -> bool:
+        may_begin = self._covered_bytes is None and now_ms >= self._not_before_ms
+        return may_begin and (repairs_damage or self.schedule.due(now_ms))
 
     def begin(self, source: SnapshotSource | None, now_ms: int) -> SnapshotWrite | None:
-        """Starts a snapshot. Returns None if it exists already, or if it cannot be written now and so stays due."""
+        """Starts a snapshot. Returns None if an intact one exists, or if it cannot be written now and so stays due."""
         core = self._core
         if source is None or source.snapshot_id.offset > max_snapshot_end(core):
             self._not_before_ms = now_ms + _RETRY_MS
-        elif source.snapshot_id in core.log.snapshots:
+        elif source.snapshot_id in core.log.snapshots and not self._log.damage.has_snapshot(
+            source.snapshot_id
+        ):
             self.schedule.taken(now_ms)
         else:
             self._covered_bytes, self._began_ms = self.schedule.bytes_since, self._working_ms(now_ms)

@@ -14,6 +14,7 @@ from quorate.metadata.errors import StorageFailed as StorageFailed
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.declare import Record
+from quorate.raft.core.damage import KnownDamage
 
 ANY_COUNT: Final = 2**63
 MAX_BATCHES_PER_READ: Final = 1_000
@@ -119,6 +120,8 @@ def no_callback() -> None:
 class Log(Protocol):
     """The metadata log of one node, with its snapshots."""
 
+    damage: KnownDamage
+
     def summary(self) -> LogSummary:
         """Returns the log's current offsets, epochs and snapshots, which reflect every earlier call."""
         ...
@@ -158,6 +161,7 @@ class Log(Protocol):
 
         Raises:
             ValueError: no batch contains `start`.
+            DamagedRecords: that batch is damaged on disk, which is also noted in `damage`.
         """
         ...
 
@@ -171,7 +175,7 @@ class Log(Protocol):
         """Returns the size of the whole snapshot, and its bytes at `position`.
 
         Raises:
-            SnapshotNotFound: there is no such snapshot.
+            SnapshotNotFound: there is no such snapshot, or it is damaged, which is then noted in `damage`.
             ValueError: the position is negative or not inside the snapshot.
         """
         ...
@@ -198,6 +202,10 @@ class Log(Protocol):
 
     def drop_prefix(self, start: Offset, snapshots: Sequence[OffsetAndEpoch]) -> None:
         """Deletes these snapshots, and segments entirely below `start`."""
+        ...
+
+    def set_aside_damaged(self) -> None:
+        """Sets aside the files that recovery has left out because of damage. The newest snapshot must have loaded."""
         ...
 
     def use(self) -> LogUse:

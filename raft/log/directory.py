@@ -37,6 +37,7 @@ from quorate.metadata.records.control import (
     VotersRecord,
 )
 from quorate.metadata.records.declare import DataRecord
+from quorate.raft.core.damage import Damage
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.voters import VoterHistory, VoterSet
 from quorate.raft.log.errors import (
@@ -331,7 +332,7 @@ def open_directory(
         log_survey = survey(files, directory, "update")
         try:
             stored_election = _election(files, log_survey, directory, is_controller=is_controller)
-            bootstrap = _read_bootstrap(files, directory) if is_controller else ()
+            bootstrap = _needed_bootstrap(files, directory, log_survey) if is_controller else ()
             _remove_reserved_id(files, directory)
         except BaseException:
             log_survey.close()
@@ -430,6 +431,21 @@ def _new_election_state(elections: QuorumStateFile, log: SegmentedLog) -> Electi
     return election
 
 
+def _needed_bootstrap(files: Files, directory: Path, log: Survey) -> tuple[DataRecord, ...]:
+    """Reads the bootstrap records. Only an empty log needs them, so with a snapshot their damage is merely reported.
+
+    The file is not set aside, because offline tools recognize a controller's directory by it.
+    """
+    try:
+        return _read_bootstrap(files, directory)
+    except SnapshotRefused as error:
+        if (log.history.newest_snapshot or LOG_START).offset == 0:
+            raise
+        why = f"{error.why}; replace it with the copy of another controller"
+        log.damage += (Damage(file_name=BOOTSTRAP, why=why, offset=FIRST_OFFSET),)
+        return ()
+
+
 def _read_bootstrap(files: Files, directory: Path) -> tuple[DataRecord, ...]:
     path = directory / BOOTSTRAP
     checker = SnapshotChecker(LOG_START)
@@ -477,6 +493,8 @@ class DirectoryInfo:
 def describe_directory(directory: Path, files: Files | None = None, form: str = FORMAT) -> DirectoryInfo:
     """Describes a directory without changing it, also while a node is running.
 
+    Damage that would not stop a start is only listed in the result (`RecoveryReport.refuse_damage`).
+
     Raises:
         StorageRefused, StorageFailed: as `open_directory`. With a running node the error may be transient.
     """
@@ -485,6 +503,7 @@ def describe_directory(directory: Path, files: Files | None = None, form: str = 
     process = locked_by(files, directory)
     log_survey = survey(files, directory, "read")
     log_survey.close()
+    _needed_bootstrap(files, directory, log_survey)
     log = log_survey.report()
     if process := process or locked_by(files, directory):
         log = attrs.evolve(log, torn=None, dropped=None, removed_parts=())

@@ -21,6 +21,12 @@ REPLACE: str = (
     "`quorate storage recover` reads what is intact in it (docs/recovery.md)"
 )
 """The remedy after data loss."""
+NOT_NEEDED: str = (
+    "nothing is lost: the newest snapshot and the log after it are intact, and this release starts with them.\n"
+    "Check the disk. The next start sets the damaged file aside, but a segment that also has later records stays\n"
+    "until retention deletes it. Until the file is gone, release 0.10.0 refuses this directory"
+)
+"""The remedy for damage in what a start does not need."""
 _REPLACE_MEMBER: str = (
     "run `quorate storage set-aside`, and start the member: it fetches everything from the other members, and\n"
     "then votes again. That needs a majority without it. Otherwise, and for a standalone server, keep the files:\n"

@@ -11,6 +11,7 @@ file.
     flushed                                         lower bounds of the flushed end offset and of the high watermark;
                                                     appends do not fsync it
     .discarded/<end offset>-<epoch>/                records that were removed because the leader's log differs
+    <segment or snapshot>.damaged                   a file that was set aside because of damage (`damage`)
     reserve                                         disk space for a controlled shutdown when the disk is full
     successor                                       a recovered quorum has replaced this node's, so it must not serve
     joins                                           from `storage join` or a first start: the controller makes itself
@@ -55,6 +56,7 @@ TEMPORARY_SUFFIX: Final = ".tmp"
 OWN_PART_SUFFIX: Final = ".own.part"
 FETCHED_PART_SUFFIX: Final = ".fetched.part"
 PART_SUFFIX: Final = ".part"
+DAMAGED_SUFFIX: Final = ".damaged"
 
 _SEGMENT: Final = re.compile(r"(\d{20})\.log")
 _SNAPSHOT: Final = re.compile(r"(\d{20})-(\d{10})\.checkpoint")

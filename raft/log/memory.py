@@ -13,6 +13,7 @@ from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
+from quorate.raft.core.damage import KnownDamage
 from quorate.raft.core.log_interface import (
     ANY_COUNT,
     LogPart,
@@ -43,6 +44,7 @@ class MemoryLog:
         self._snapshots: dict[OffsetAndEpoch, bytes] = {}
         self._fetched: tuple[OffsetAndEpoch, bytearray] | None = None
         self._flushed_end = Offset(0)
+        self.damage = KnownDamage()
         self.room = _DEFAULT_FREE_BYTES
         """The result of `free_bytes`."""
 
@@ -134,6 +136,9 @@ class MemoryLog:
         self._history.on_drop(max(start, self._history.start))
         for snapshot_id in snapshots:
             self._snapshots.pop(snapshot_id, None)
+
+    def set_aside_damaged(self) -> None:
+        self.damage.at_start = ()
 
     def use(self) -> LogUse:
         return LogUse(

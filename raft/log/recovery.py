@@ -12,6 +12,11 @@ do. `survey` reads and decides without changes (as `quorate log verify`); `recov
 
 A missing segment above every bound is also a torn tail, since a normal crash can cause it; below a bound the log is
 refused.
+
+A start needs only the newest snapshot and the log after it, so one rule covers damage before that: reading resumes at
+the next intact batch or segment, provided that this is not beyond the newest snapshot's end. The log then begins at
+the first intact snapshot from there on. No file is changed for that, so each later start comes to the same result.
+The node sets aside what it has left out once it has loaded the snapshot (`Log.set_aside_damaged`).
 """
 
 from pathlib import Path
@@ -22,7 +27,15 @@ import attrs
 from quorate.metadata.files import Files, Mode, failing_storage, read_whole, write_fully
 from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records.codec import MalformedRecord
-from quorate.raft.log.errors import REPLACE, CorruptLog, LogStartsTooLate, UnknownRecord
+from quorate.raft.core.damage import Damage
+from quorate.raft.log.errors import (
+    NOT_NEEDED,
+    REPLACE,
+    CorruptLog,
+    LogStartsTooLate,
+    SnapshotRefused,
+    UnknownRecord,
+)
 from quorate.raft.log.history import LogHistory
 from quorate.raft.log.layout import (
     FLUSHED,
@@ -35,9 +48,9 @@ from quorate.raft.log.layout import (
     unpack_flushed_offset,
     unpack_high_watermark,
 )
-from quorate.raft.log.scan import ScannedBatch, prefixes_from, scan
+from quorate.raft.log.scan import ScannedBatch, next_intact, prefixes_from, scan
 from quorate.raft.log.segment import Segment
-from quorate.raft.log.snapshot_files import stored_snapshots
+from quorate.raft.log.snapshot_files import snapshot_refusal, stored_snapshots
 
 _DECODED_AT_START: Final = 5_000
 """How many records after the snapshot a starting node decodes here. It finds a later unknown record when it replays."""
@@ -72,6 +85,13 @@ class DroppedLog:
 
 
 @attrs.frozen(kw_only=True)
+class SkippedDamage(Damage):
+    """Damage in the log before the newest snapshot, and the byte of its segment at which it begins."""
+
+    position: int
+
+
+@attrs.frozen(kw_only=True)
 class RecoveryReport:
     """The result of recovery; the shell logs `lines()`."""
 
@@ -84,6 +104,29 @@ class RecoveryReport:
     torn: TornTail | None
     dropped: DroppedLog | None
     removed_parts: tuple[str, ...]
+    damage: tuple[Damage, ...] = ()
+    """The damage in what a start does not need. The other fields describe the log without it."""
+
+    def refuse_damage(self, directory: Path) -> None:
+        """Raises StorageRefused for any damage, on behalf of a caller that needs all files and not only a start."""
+        for damage in self.damage:
+            if isinstance(damage, SkippedDamage):
+                raise CorruptLog(
+                    f"The log is damaged at offset {damage.offset}, before the newest snapshot",
+                    path=directory / damage.file_name,
+                    position=damage.position,
+                    offset=damage.offset,
+                    why=damage.why,
+                    remedy=NOT_NEEDED,
+                )
+            if damage.snapshot_id is not None:
+                raise snapshot_refusal(directory, damage.snapshot_id, damage.why, NOT_NEEDED)
+            raise SnapshotRefused(
+                f"{damage.file_name} is damaged",
+                where=directory / damage.file_name,
+                why=damage.why,
+                remedy="nothing is lost, and this release starts without it. Check the disk",
+            )
 
     def lines(self) -> tuple[str, ...]:
         lines = [
@@ -107,6 +150,7 @@ class RecoveryReport:
             )
         if self.removed_parts:
             lines.append("unfinished files removed: " + ", ".join(self.removed_parts))
+        lines += [f"{damage}, but a start does not need that part" for damage in self.damage]
         return tuple(lines)
 
 
@@ -123,6 +167,9 @@ class Survey:
     torn: TornTail | None
     dropped: DroppedLog | None
     parts: tuple[str, ...]
+    damage: tuple[Damage, ...]
+    skipped: list[Segment]
+    """The closed segments that end before the place where reading resumed after damage."""
 
     def close(self) -> None:
         for segment in (*self.segments, *self.after_tear):
@@ -148,6 +195,7 @@ class Survey:
             torn=self.torn,
             dropped=self.dropped,
             removed_parts=self.parts,
+            damage=self.damage,
         )
 
 
@@ -160,7 +208,7 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
     """
     with failing_storage("Reading the log", directory):
         names = files.names(directory)
-        snapshots = stored_snapshots(files, directory, names, mode)
+        snapshots, damaged_snapshots = stored_snapshots(files, directory, names, mode)
         newest = snapshots[-1].id if snapshots else None
         mark = read_whole(files, directory / FLUSHED) if FLUSHED in names else b""
         surveyor = _Surveyor(files, directory, mode, replayed_from=newest.offset if newest else Offset(0))
@@ -172,6 +220,8 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
             for snapshot in snapshots:
                 surveyed.history.add_snapshot(snapshot)
             _compare_with_snapshot(surveyed, newest, directory)
+            _begin_after_damage(surveyed)
+            surveyed.damage += tuple(damaged_snapshots)
         except BaseException:
             surveyor.close()
             raise
@@ -195,9 +245,8 @@ def recover(files: Files, directory: Path, surveyed: Survey) -> Survey:
         if surveyed.torn is not None:
             surveyed.segments[-1].truncate(surveyed.torn.position, surveyed.torn.offset)
         if surveyed.dropped is not None:
-            surveyed.segments = [
-                reset_segments(files, directory, surveyed.segments, surveyed.dropped.snapshot.offset)
-            ]
+            replaced, surveyed.skipped = [*surveyed.skipped, *surveyed.segments], []
+            surveyed.segments = [reset_segments(files, directory, replaced, surveyed.dropped.snapshot.offset)]
             surveyed.history.on_reset(surveyed.dropped.snapshot.offset)
         if not surveyed.segments:
             surveyed.segments = [Segment.open(files, directory, surveyed.history.end_offset, "new")]
@@ -250,7 +299,7 @@ def _make_durable(files: Files, directory: Path, surveyed: Survey) -> None:
     for segment in surveyed.segments:
         with segment.opened("write") as file:
             if segment.end_offset > surveyed.flushed_to:
-                segment.rewrite_from(file, surveyed.flushed_to)
+                segment.rewrite_from(file, max(surveyed.flushed_to, surveyed.history.start))
             file.fsync()
     files.sync_directory(directory)
 
@@ -271,6 +320,9 @@ class _Surveyor:
         self._flushed_to = Offset(0)
         self._bound_source = ""
         self._stop: tuple[Segment, int, str] | None = None
+        self._has_batches_after_stop = False
+        self._damage: list[Damage] = []
+        self._skipped: list[Segment] = []
 
     def close(self) -> None:
         for segment in (*self._segments, *self._after_tear):
@@ -292,7 +344,10 @@ class _Surveyor:
                 last.size,
                 f"offsets {end} to {base - 1} are missing, {segment.path.name} follows",
             )
+        if self._stop is not None and not self._has_batches_after_stop and self._may_resume_at(base):
+            self._resume_at(base, self._stop, kept_segments=0)
         if self._stop is not None:
+            self._has_batches_after_stop = True
             self._after_tear.append(segment)
             self._look_for_bounds(segment, 0)
             segment.close()
@@ -308,6 +363,14 @@ class _Surveyor:
         self._raise_flushed_bound(mark, f"the file {FLUSHED}")
         if not self._segments and newest is not None:
             self._history.on_reset(newest.offset)
+        if (
+            self._history.end_offset < self._flushed_to <= self._replayed_from
+            and not self._has_batches_after_stop
+        ):
+            # The damage reaches the log's end, and so does the snapshot. Recovery begins a new segment there.
+            last = self._segments[-1]
+            stop = self._stop or (last, last.size, "records that had been flushed are missing")
+            self._resume_at(self._replayed_from, stop, kept_segments=0)
         end = self._history.end_offset
         if self._flushed_to > end:
             self._refuse_lost(end)
@@ -331,11 +394,25 @@ class _Surveyor:
             torn=torn,
             dropped=None,
             parts=(),
+            damage=tuple(self._damage),
+            skipped=self._skipped,
         )
 
     def _read(self, segment: Segment) -> None:
+        size = segment.file.size()
+        while (stop := self._read_intact(segment, size)) is not None:
+            intact = next_intact(segment.file, segment.base, segment.size, size)
+            if intact is None or not self._may_resume_at(intact.batch.base_offset):
+                self._stop, self._has_batches_after_stop = stop, intact is not None
+                self._look_for_bounds(segment, segment.size)
+                return
+            self._resume_at(intact.batch.base_offset, stop, kept_segments=1)
+            segment.skip_to(intact)
+
+    def _read_intact(self, segment: Segment, size: int) -> tuple[Segment, int, str] | None:
+        """Reads the segment's next batches. If invalid bytes follow them, it returns where and why."""
         name = segment.path.name
-        for entry in scan(segment.file, segment.base, 0, segment.file.size()):
+        for entry in scan(segment.file, segment.base, segment.size, size):
             if isinstance(entry, ScannedBatch):
                 self._check_chain(segment, entry)
                 self._history.on_append(entry.batch)
@@ -344,8 +421,30 @@ class _Surveyor:
                 self._last_epoch = entry.batch.epoch
                 self._raise_flushed_bound(entry.flushed_to, f"the batch at byte {entry.position} of {name}")
             elif entry.bad is not None:
-                self._stop = (segment, entry.position, entry.bad)
-                self._look_for_bounds(segment, entry.position)
+                return segment, entry.position, entry.bad
+        return None
+
+    def _may_resume_at(self, offset: Offset) -> bool:
+        """Tells whether the newest snapshot replaces all the records that would be skipped.
+
+        Safety rule: no record at or after its end is ever skipped. Otherwise: A and B commit x, and A dies. B's copy of
+        x is damaged, and B starts without it. C, which never had x, wins with B's vote.
+        """
+        return self._history.end_offset <= offset <= self._replayed_from
+
+    def _resume_at(self, offset: Offset, stop: tuple[Segment, int, str], *, kept_segments: int) -> None:
+        """Notes the damage at `stop`, and forgets the log before `offset`, except for its last `kept_segments`."""
+        damaged, position, why = stop
+        self._damage.append(
+            SkippedDamage(
+                file_name=damaged.path.name, why=why, offset=self._history.end_offset, position=position
+            )
+        )
+        while len(self._segments) > kept_segments:
+            self._skipped.append(self._segments.pop(0))
+            self._skipped[-1].close()
+        self._history.on_reset(offset)
+        self._batches, self._stop = 0, None
 
     def _check_chain(self, segment: Segment, entry: ScannedBatch) -> None:
         batch = entry.batch
@@ -428,6 +527,16 @@ class _Surveyor:
             offset=end,
             why=f"{why}, so this is lost data and not a torn tail",
         )
+
+
+def _begin_after_damage(surveyed: Survey) -> None:
+    """Moves the start of a log with skipped damage to the first snapshot that the remaining records continue."""
+    history = surveyed.history
+    if surveyed.dropped is not None:  # it is deleted, and what had not been flushed of it may simply be torn
+        surveyed.damage = tuple(damage for damage in surveyed.damage if damage.offset < surveyed.flushed_to)
+    elif surveyed.damage:
+        ends = (snapshot.id.offset for snapshot in history.stored_snapshots)
+        history.on_drop(min(end for end in ends if end >= history.start))
 
 
 def _compare_with_snapshot(surveyed: Survey, newest: OffsetAndEpoch | None, directory: Path) -> None:

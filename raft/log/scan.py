@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 import attrs
@@ -72,6 +73,18 @@ def scan(file: File, base: Offset, position: int, size: int) -> Iterator[Scanned
         yield entry
         position = entry.end
     yield Stop(position, None)
+
+
+def next_intact(file: File, base: Offset, position: int, size: int) -> ScannedBatch | None:
+    """Returns the first valid batch after the invalid bytes at `position`, if there is one before `size`.
+
+    Its prefix proves that this node wrote it at this place, so bytes inside a record cannot pass for a batch.
+    """
+    window = Window(file, size)
+    for at, _ in prefixes_from(file, base, position + 1, size):
+        with suppress(BadPrefix, CorruptBatch):
+            return _read_one(window, base, at)
+    return None
 
 
 def _read_one(window: Window, base: Offset, position: int) -> ScannedBatch:

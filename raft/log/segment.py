@@ -13,7 +13,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.records.batch import RecordBatch
 from quorate.raft.log.file_checks import Fingerprint, check_same_file, checking
 from quorate.raft.log.layout import PREFIX_BYTES, pack_prefix, segment_name
-from quorate.raft.log.scan import ScannedBatch, Stop, scan
+from quorate.raft.log.scan import ScannedBatch, Stop, next_intact, scan
 
 _INDEX_INTERVAL: Final = 64 * 1024
 _COPY_CHUNK: Final = 4 * 1024 * 1024
@@ -39,6 +39,7 @@ class Segment:
         "end_offset",
         "file",
         "first_time_ms",
+        "is_damaged",
         "is_open",
         "path",
         "size",
@@ -50,6 +51,8 @@ class Segment:
         self.file = file
         self.is_open = True
         """Whether `file` may be used."""
+        self.is_damaged = False
+        """Whether damage was found between its batches."""
         self.path = path
         self.base = base
         self.end_offset = base
@@ -101,6 +104,13 @@ class Segment:
         self.size = position + PREFIX_BYTES + len(batch.data)
         self.end_offset = batch.end_offset
 
+    def skip_to(self, entry: ScannedBatch) -> None:
+        """Continues the index at an intact batch that follows damage. The file is not changed."""
+        self.is_damaged = True
+        self.size, self.end_offset = entry.position, entry.batch.base_offset
+        self._offsets.append(self.end_offset)
+        self._positions.append(self.size)
+
     def write(self, batches: Sequence[RecordBatch], flushed_to: Offset) -> None:
         """Appends with one system call; does not call `index_batch`, so it can be retried."""
         buffers: list[bytes] = []
@@ -117,22 +127,28 @@ class Segment:
             self.file.fallocate(self.allocated, upto - self.allocated)
             self.allocated = upto
 
-    def scan_from(self, offset: Offset) -> Iterator[ScannedBatch | Stop]:
-        """The batches from shortly before `offset` to the end."""
+    def scan_from(self, offset: Offset) -> Iterator[ScannedBatch]:
+        """Yields the intact batches from shortly before `offset` to the end. Damage shows as a gap in their offsets."""
         at = bisect_right(self._offsets, offset) - 1
-        position = self._positions[at] if at >= 0 else 0
+        position: int | None = self._positions[at] if at >= 0 else 0
         with self.opened("read") as file:
-            yield from scan(file, self.base, position, self.size)
+            while position is not None:
+                for entry in scan(file, self.base, position, self.size):
+                    if isinstance(entry, Stop):
+                        intact = next_intact(file, self.base, entry.position, self.size)
+                        position = None if intact is None else intact.position
+                    else:
+                        yield entry
 
     def position_of(self, end: Offset) -> int:
         """The position of the batch that starts at `end`, or would start there."""
         if end == self.end_offset:
             return self.size
         for entry in self.scan_from(end):
-            if isinstance(entry, Stop):
-                break
             if entry.batch.base_offset >= end:
-                check(entry.batch.base_offset == end, f"offset {end} lies inside a batch")
+                check(
+                    entry.batch.base_offset == end, f"offset {end} lies inside a batch, or in a damaged one"
+                )
                 return entry.position
         check(False, f"offset {end} does not lie in the segment {self.path.name}")
         raise AssertionError  # for type checkers: `check` has raised

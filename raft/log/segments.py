@@ -24,17 +24,20 @@ import attrs
 from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.files import Files, failing_storage, storage_failed, write_fully
 from quorate.metadata.ids import Offset, OffsetAndEpoch
-from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batch import CorruptBatch, RecordBatch
+from quorate.raft.core.damage import Damage, DamagedRecords, KnownDamage
 from quorate.raft.core.log_interface import (
     ANY_COUNT,
     LogPart,
     LogSummary,
     LogUse,
+    SnapshotNotFound,
     SnapshotWriter,
     StorageFailed,
     no_callback,
 )
 from quorate.raft.log.batch_run import BatchRun
+from quorate.raft.log.damage import set_aside_files
 from quorate.raft.log.file_checks import FileLost, TailProbe, check_same_file, checking
 from quorate.raft.log.history import StoredSnapshot
 from quorate.raft.log.layout import FLUSHED, PREFIX_BYTES, pack_flushed_offset, snapshot_name
@@ -48,9 +51,16 @@ from quorate.raft.log.recovery import (
     write_mark,
 )
 from quorate.raft.log.reserve import Reserve
-from quorate.raft.log.scan import ScannedBatch, Stop
+from quorate.raft.log.scan import ScannedBatch
 from quorate.raft.log.segment import Segment
-from quorate.raft.log.snapshot_files import FetchedPart, FileSnapshotWriter, SnapshotReader
+from quorate.raft.log.snapshot_files import (
+    FetchedPart,
+    FileSnapshotWriter,
+    SnapshotReader,
+    TransferCheck,
+    snapshot_damage,
+)
+from quorate.raft.log.snapshot_format import BadSnapshot
 
 _BASE: Final = attrgetter("base")
 _SEGMENTS_PER_CHECK: Final = 64
@@ -97,6 +107,15 @@ class SegmentedLog:
         self._probe = TailProbe()
         self._next_checked = 0
         self._snapshots = SnapshotReader(files, directory)
+        self._transfer_check: TransferCheck | None = None
+        self.damage = KnownDamage(
+            at_start=recovered.damage, file_names={damage.file_name for damage in recovered.damage}
+        )
+        self._left_out = [
+            *(segment.path.name for segment in recovered.skipped),
+            *(damage.file_name for damage in recovered.damage if damage.snapshot_id is not None),
+        ]
+        """The files that recovery has left out, and that `set_aside_damaged` renames."""
         self.reserve = Reserve(files, directory, config.reserve_bytes)
         self._fetched = FetchedPart(files, directory, self._failing, self.reserve)
         with failing_storage("Opening the flushed mark", directory):
@@ -324,6 +343,7 @@ class SegmentedLog:
             self._unflushed = {segment: None for segment in self._unflushed if segment in remaining}
             self._written_end = end
             self._flushed_end = min(self._flushed_end, end)
+        self._forget_repaired_damage()
 
     # Reading
 
@@ -364,6 +384,9 @@ class SegmentedLog:
 
     def _read_files(self, start: Offset, end: Offset, max_bytes: int, max_batches: int) -> list[RecordBatch]:
         first = bisect_right(self._segments, start, key=_BASE) - 1
+        for damage in self.damage.unrepaired:
+            if damage.snapshot_id is None and damage.offset == start:
+                raise DamagedRecords(str(damage))
         batches: list[RecordBatch] = []
         size = 0
         for entry in self._batches_from(max(first, 0), start):
@@ -377,17 +400,47 @@ class SegmentedLog:
                 return batches
             batches.append(batch)
             start = batch.end_offset
-        if not batches:
+        if batches:
+            return batches
+        if not self._history.start <= start < self._history.end_offset:
             raise ValueError(f"no batch holds offset {start}")
-        return batches
+        segment = self._segments[first]
+        segment.is_damaged = True
+        damage = Damage(file_name=segment.path.name, why="no intact batch has that offset", offset=start)
+        self._add_damage(damage)
+        raise DamagedRecords(str(damage))
 
     def _batches_from(self, first: int, start: Offset) -> Iterator[ScannedBatch]:
         for segment in self._segments[first:]:
-            for entry in segment.scan_from(start):
-                if isinstance(entry, Stop):
-                    check(entry.bad is None, f"{segment.path.name}, byte {entry.position}: {entry.bad}")
-                    break
-                yield entry
+            yield from segment.scan_from(start)
+
+    # Damage
+
+    def _add_damage(self, damage: Damage) -> None:
+        self._transfer_check = None
+        with self._lock:
+            self.damage.unrepaired += (damage,)
+            self.damage.file_names.add(damage.file_name)
+
+    def _forget_repaired_damage(self, rewritten: OffsetAndEpoch | None = None) -> None:
+        """Forgets the damage in records and snapshots that the log no longer has, and in a rewritten snapshot."""
+        with self._lock:
+            history = self._history
+            snapshot_ids = {snapshot.id for snapshot in history.stored_snapshots} - {rewritten}
+            self.damage.unrepaired = tuple(
+                damage
+                for damage in self.damage.unrepaired
+                if damage.snapshot_id in snapshot_ids
+                or (damage.snapshot_id is None and history.start <= damage.offset < history.end_offset)
+            )
+
+    def set_aside_damaged(self) -> None:
+        names, self._left_out, self.damage.at_start = self._left_out, [], ()
+        self._roll_early |= self._segments[-1].is_damaged
+        with contextlib.suppress(
+            OSError
+        ):  # the log does not need these files, and the next start tries again
+            set_aside_files(self._files, self._directory, names)
 
     # Snapshots
 
@@ -400,14 +453,39 @@ class SegmentedLog:
     def _add_snapshot(self, snapshot: StoredSnapshot) -> None:
         with self._lock:
             self._history.add_snapshot(snapshot)
+        self._transfer_check = None
+        self._forget_repaired_damage(rewritten=snapshot.id)
 
     def read_snapshot_chunk(
         self, snapshot_id: OffsetAndEpoch, position: int, max_bytes: int
     ) -> tuple[int, bytes]:
-        return self._snapshots.chunk(snapshot_id, position, max_bytes)
+        if self.damage.has_snapshot(snapshot_id):
+            raise SnapshotNotFound(f"snapshot {snapshot_id} is damaged")
+        size, data = self._snapshots.chunk(snapshot_id, position, max_bytes)
+        running = self._transfer_check
+        if position == 0 and (running is None or running.is_finished or running.snapshot_id != snapshot_id):
+            running = self._transfer_check = TransferCheck(snapshot_id)
+        if running is not None and running.snapshot_id == snapshot_id:
+            try:
+                running.add(position, data, size)
+            except BadSnapshot as error:
+                self._add_damage(snapshot_damage(snapshot_id, error))
+                raise SnapshotNotFound(f"snapshot {snapshot_id} is damaged") from error
+        return size, data
 
     def snapshot_records(self, snapshot_id: OffsetAndEpoch) -> Iterable[RecordBatch]:
-        return self._snapshots.batches(snapshot_id)
+        return self._noting_damage(snapshot_id, self._snapshots.batches(snapshot_id))
+
+    def _noting_damage(
+        self, snapshot_id: OffsetAndEpoch, batches: Iterator[RecordBatch]
+    ) -> Iterator[RecordBatch]:
+        try:
+            yield from batches
+        except CorruptBatch as error:
+            if not self.damage.has_snapshot(snapshot_id):
+                self._add_damage(snapshot_damage(snapshot_id, error))
+                self._forget_repaired_damage()  # retention may have deleted it during the read
+            raise
 
     def write_snapshot_chunk(self, snapshot_id: OffsetAndEpoch, position: int, data: bytes) -> None:
         self._raise_if_failed()
@@ -442,17 +520,23 @@ class SegmentedLog:
                 self._files.remove(segment.path)
                 self._files.sync_directory(self._directory)
             for snapshot_id in snapshots:
+                if self.damage.has_snapshot(snapshot_id):
+                    set_aside_files(self._files, self._directory, [snapshot_name(snapshot_id)])
+                    continue
                 with contextlib.suppress(FileNotFoundError):  # an operator may have freed space
                     self._files.remove(self._directory / snapshot_name(snapshot_id))
         self._close_dropped(removed)
         active = self._segments[-1]
-        self._roll_early = active.base < start and active.size >= self._config.segment_outlived_bytes
+        self._roll_early = active.base < start and (
+            active.is_damaged or active.size >= self._config.segment_outlived_bytes
+        )
         with self._lock:
             self._history.remove_snapshots(snapshots)
         # After a restart the log may start earlier, at its oldest segment: harmless.
         self._history.on_drop(max(start, self._history.start))
         self._tail.drop_below(start)
         self._older.drop_below(start)
+        self._forget_repaired_damage()
         with self._failing("Reserving disk space", self._directory):
             self.reserve.ensure()
 
@@ -489,7 +573,11 @@ class SegmentedLog:
         for segment in dict.fromkeys((active, *others)):
             segment.check_file()
         self._probe.check(active.path, active.file, active.size)
+        # This is read first, because a worker thread may be replacing a damaged snapshot with one of another size.
+        damaged = [damage.snapshot_id for damage in self.damage.unrepaired]
         for newest in self._history.snapshot_use()[-1:]:
+            if newest.id in damaged:
+                continue
             path = self._directory / snapshot_name(newest.id)
             if newest.id.offset == 0 and self._history.end_offset > 0:
                 continue  # the log has its voters

@@ -4,8 +4,9 @@ Only a complete, durable snapshot has a name `<offset>-<epoch>.checkpoint`. `*.p
 removed at a restart.
 """
 
+import errno
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, closing, suppress
 from pathlib import Path
 from typing import Final
 
@@ -21,6 +22,7 @@ from quorate.metadata.files import (
 )
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch, RecordBatch
+from quorate.raft.core.damage import Damage
 from quorate.raft.core.log_interface import SnapshotNotFound
 from quorate.raft.log.errors import REPLACE, SnapshotRefused
 from quorate.raft.log.history import StoredSnapshot
@@ -84,31 +86,46 @@ def _check_snapshot_file(
     return StoredSnapshot.of(checker.finish(), file.size())
 
 
-def stored_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mode) -> list[StoredSnapshot]:
-    """Validates every snapshot of the directory. `mode`: that of the survey.
+def stored_snapshots(
+    files: Files, directory: Path, names: Sequence[str], mode: Mode
+) -> tuple[list[StoredSnapshot], list[Damage]]:
+    """Validates every snapshot of the directory, and returns the intact ones and the damage in older ones.
+
+    `mode` is that of the survey.
 
     Raises:
-        SnapshotRefused: one is corrupt; the others cannot replace it.
+        SnapshotRefused: the newest is corrupt; the others cannot replace it.
     """
-    snapshots = []
-    newest = next(filter(None, map(snapshot_id_of, reversed(names))), None)
-    for name in names:
-        snapshot_id = snapshot_id_of(name)
-        if snapshot_id is None:
-            continue
-        file = files.open(directory / name, "read")
+    snapshots, damaged = [], []
+    snapshot_ids = [*filter(None, map(snapshot_id_of, names))]
+    for snapshot_id in snapshot_ids:
+        is_newest = snapshot_id == snapshot_ids[-1]
         try:
-            snapshots.append(_check_snapshot_file(file, snapshot_id, mode, is_newest=snapshot_id == newest))
+            with closing(files.open(directory / snapshot_name(snapshot_id), "read")) as file:
+                snapshots.append(_check_snapshot_file(file, snapshot_id, mode, is_newest=is_newest))
         except (CorruptBatch, BadSnapshot) as error:
-            raise SnapshotRefused(
-                f"Snapshot {snapshot_id} is damaged",
-                where=directory / name,
-                why=f"{error}. It was intact when it was written, so it was corrupted on disk",
-                remedy=REPLACE,
-            ) from error
-        finally:
-            file.close()
-    return snapshots
+            if is_newest:
+                raise snapshot_refusal(directory, snapshot_id, str(error), REPLACE) from error
+            damaged.append(snapshot_damage(snapshot_id, error))
+        except OSError as error:
+            if is_newest or error.errno != errno.EIO:
+                raise
+            damaged.append(snapshot_damage(snapshot_id, error))
+    return snapshots, damaged
+
+
+def snapshot_damage(snapshot_id: OffsetAndEpoch, error: Exception) -> Damage:
+    name = snapshot_name(snapshot_id)
+    return Damage(file_name=name, why=str(error), offset=snapshot_id.offset, snapshot_id=snapshot_id)
+
+
+def snapshot_refusal(directory: Path, snapshot_id: OffsetAndEpoch, why: str, remedy: str) -> SnapshotRefused:
+    return SnapshotRefused(
+        f"Snapshot {snapshot_id} is damaged",
+        where=directory / snapshot_name(snapshot_id),
+        why=f"{why}. It was intact when it was written, so it was corrupted on disk",
+        remedy=remedy,
+    )
 
 
 class FileSnapshotWriter:
@@ -203,13 +220,41 @@ class _ChunkChecker:
         del self._unparsed[:size]
         self._position += size
 
+    def check_so_far(self) -> None:
+        """Raises BadSnapshot if one of the complete batches is damaged."""
+        if self._problem is not None:
+            raise BadSnapshot(self._problem)
+
     def finish(self) -> StoredSnapshot:
         """Returns the snapshot's metadata. Raises BadSnapshot if it is damaged or incomplete."""
         if self._unparsed:
             self._take(len(self._unparsed))
-        if self._problem is not None:
-            raise BadSnapshot(self._problem)
+        self.check_so_far()
         return StoredSnapshot.of(self._checker.finish(), self._position)
+
+
+class TransferCheck:
+    """Validates a stored snapshot from the chunks that are served, so that the check needs no read of its own.
+
+    All readers of the snapshot share one check, which the foremost of them advances.
+    """
+
+    def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
+        self.snapshot_id = snapshot_id
+        self.is_finished = False
+        self._checker = _ChunkChecker(snapshot_id)
+        self._position = 0
+
+    def add(self, position: int, chunk: bytes, size: int) -> None:
+        """Checks the part of a chunk that continues the earlier ones. Raises BadSnapshot if it finds damage."""
+        if not position <= self._position < position + len(chunk):
+            return
+        self._checker.add(chunk[self._position - position :])
+        self._position = position + len(chunk)
+        self._checker.check_so_far()
+        if self._position >= size:
+            self.is_finished = True
+            self._checker.finish()
 
 
 class FetchedPart:

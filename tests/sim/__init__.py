@@ -25,6 +25,7 @@ bootstrap  controllers that start on empty disks, with interrupted file operatio
 first-start
            the same with controller.quorum.voters: a playbook formats the disks, again and again, and voters come late
            or change. No quorum may be created while a listed voter is intact
+damage     `bare`, with flipped bits before and after the voters' newest snapshots, which the real log recovery reads
 steady     no faults at brokers, so none may be fenced
 
 In half of the seeds of `any`, `mixed` and `static`, an operator moves the leader. The seeds in `seeds.txt` run

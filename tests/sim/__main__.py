@@ -19,11 +19,12 @@ from quorate.sim.recording import Recording
 from quorate.sim.world import Outcome, World
 from tests.sim.bootstrap.first_start import FirstStartWorld, draw_first_start
 from tests.sim.bootstrap.world import BootstrapWorld, draw_bootstrap
+from tests.sim.damage import DamageWorld, draw_damage
 from tests.sim.figures import Figures
 from tests.sim.page import write_page
 from tests.sim.shrink import EVENTS_A_SECOND, SHRINK_EVENTS, shrink
 
-KINDS = {**kinds.KINDS, "bootstrap": draw_bootstrap, "first-start": draw_first_start}
+KINDS = {**kinds.KINDS, "bootstrap": draw_bootstrap, "first-start": draw_first_start, "damage": draw_damage}
 _WITHOUT_LOGS = {"bootstrap": BootstrapWorld, "first-start": FirstStartWorld}
 """The kinds whose nodes start without a log, and their worlds."""
 FEW = 20
@@ -116,7 +117,7 @@ def options_of(seed: int, arguments: argparse.Namespace) -> WorldOptions:
 
 
 def _world_class(kind: str) -> type[World | BootstrapWorld]:
-    return _WITHOUT_LOGS.get(kind, World)
+    return DamageWorld if kind == "damage" else _WITHOUT_LOGS.get(kind, World)
 
 
 def world_of(seed: int, arguments: argparse.Namespace) -> World | BootstrapWorld:

@@ -170,7 +170,7 @@ CLASSES: Final = (
         17,
         "damage on a minority's disks (flipped bits, misdirected reads) costs the majority's data",
         "NATS 2.12.1; Protocol-Aware Recovery",
-        ("damaged_log_not_noticed",),
+        ("damaged_log_not_noticed", "start_after_damage_in_a_needed_record"),
     ),
     BugClass(
         18,

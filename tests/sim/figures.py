@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from quorate.sim.world import Outcome
 from tests.sim.bootstrap.first_start import MARKS as FIRST_START
 from tests.sim.bootstrap.world import MARKS as BOOTSTRAP
+from tests.sim.damage import MARKS as DAMAGE
 
 FAULTS = (
     "crash",
@@ -82,6 +83,8 @@ class Figures:
             yield f"bootstrap: {self._listed(BOOTSTRAP)}"
         if self.marks["plain format"]:
             yield f"first starts: {self._listed(FIRST_START)}"
+        if any(self.marks[mark] for mark in DAMAGE):
+            yield f"seeds with damage: {self._listed(DAMAGE)}"
         yield f"whole clusters: {self._listed(WHOLE)}"
         yield f"clients: {self._listed(sorted(mark for mark in self.marks if _is_of_clients(mark)))}"
         yield f"brokers: {self._listed(sorted(mark for mark in self.marks if mark.startswith('image published')))}"

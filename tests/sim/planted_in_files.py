@@ -1,4 +1,4 @@
-"""A planted bug in the file-based log, which the simulator's disks do not use. See `planted_bugs`."""
+"""Planted bugs in the file-based log, which the simulator's disks do not use. See `planted_bugs`."""
 
 import random
 from bisect import bisect_right
@@ -8,9 +8,11 @@ from unittest.mock import patch
 
 from quorate.metadata.ids import Offset
 from quorate.raft.log.errors import CorruptLog
+from quorate.raft.log.recovery import _Surveyor
 from quorate.raft.log.segment import Segment
 from tests.raft.log.crash_script import Expected, Script, check_log_is_usable, check_recovered_log
 from tests.raft.log.faulty_files import FaultyFiles, ProcessEnds
+from tests.sim.damage import damaged_files
 from tests.sim.planted_bugs import planted
 
 CRASHES: Final = 40
@@ -51,4 +53,14 @@ def truncated_tail_comes_back() -> Iterator[None]:
         del segment._positions[keep:]
 
     with patch.object(Segment, "truncate", cut):
+        yield
+
+
+@planted(
+    "A voter starts after damage in a record that its newest snapshot lacks.",
+    within=10,
+    trial=damaged_files,
+)
+def start_after_damage_in_a_needed_record() -> Iterator[None]:
+    with patch.object(_Surveyor, "_refuse_lost", lambda surveyor, end: None):
         yield

@@ -146,24 +146,40 @@ def running_on(path: pathlib.Path) -> str | None:
     return format.running_on(path if is_dir(path) else path.parent)
 
 
-def described(directory: pathlib.Path) -> DirectoryInfo:
-    """Returns a directory's identity and contents, even if its node runs. Raises `StorageRefused` on damage."""
+def described(directory: pathlib.Path, *, as_for_start: bool = False) -> DirectoryInfo:
+    """Returns a directory's identity and contents, even if its node runs.
+
+    Raises:
+        StorageRefused: it is damaged. With `as_for_start`, damage that would not stop a start is only listed.
+    """
     format, path = locate(directory)
-    return read_consistently(path, lambda: format.describe(path))
+    return read_consistently(path, lambda: _checked(path, format.describe(path), as_for_start=as_for_start))
 
 
-def describe_member_directory(directory: pathlib.Path) -> DirectoryInfo | None:
+def _checked(directory: pathlib.Path, info: DirectoryInfo, *, as_for_start: bool) -> DirectoryInfo:
+    if not as_for_start:
+        info.log.refuse_damage(directory)
+    return info
+
+
+def describe_member_directory(directory: pathlib.Path, *, as_for_start: bool = False) -> DirectoryInfo | None:
     """Describes a ZooKeeper member's directory, or returns None if it is another kind of directory."""
     try:
         read_meta(_FILES, directory, ENSEMBLE_FORMAT)
     except StorageRefused:
         return None
+
+    def describe() -> DirectoryInfo:
+        return _checked(
+            directory, describe_directory(directory, form=ENSEMBLE_FORMAT), as_for_start=as_for_start
+        )
+
     with with_ensemble_remedies():
-        return read_consistently(directory, lambda: describe_directory(directory, form=ENSEMBLE_FORMAT))
+        return read_consistently(directory, describe)
 
 
-def describe_any_directory(directory: pathlib.Path) -> DirectoryInfo:
-    """Describes the directory of a controller, a broker or a ZooKeeper member."""
+def describe_any_directory(directory: pathlib.Path, *, as_for_start: bool = False) -> DirectoryInfo:
+    """Describes the directory of a controller, a broker or a ZooKeeper member. Raises as `described`."""
     if is_file(directory):
         LogFiles.at(directory)  # names the commands for a backup
         raise Refused(
@@ -171,7 +187,8 @@ def describe_any_directory(directory: pathlib.Path) -> DirectoryInfo:
             where=str(directory),
             remedy="`quorate log dump` reads one file",
         )
-    return describe_member_directory(directory) or described(directory)
+    member = describe_member_directory(directory, as_for_start=as_for_start)
+    return member or described(directory, as_for_start=as_for_start)
 
 
 @attrs.frozen(kw_only=True)

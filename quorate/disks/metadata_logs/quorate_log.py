@@ -78,7 +78,9 @@ def flush_mark(directory: pathlib.Path) -> Offset:
 
 def check_log(directory: pathlib.Path) -> tuple[RecoveryReport, VoterHistory]:
     with contextlib.closing(survey(_FILES, directory, "read")) as surveyed:
-        return surveyed.report(), VoterHistory.of(surveyed.history.summary().control)
+        report = surveyed.report()
+        report.refuse_damage(directory)
+        return report, VoterHistory.of(surveyed.history.summary().control)
 
 
 def read_election(directory: pathlib.Path) -> tuple[ElectionState | None, VoterSet]:

@@ -68,7 +68,7 @@ def verify_directory(directory: pathlib.Path) -> Verified:
     """Verifies all files of a directory without changing them. The node may be running.
 
     Raises:
-        StorageRefused: a node would not start with it.
+        StorageRefused: a file is damaged, or a node would not start with it for another reason.
         Refused: a snapshot that differs from the log.
         InvariantViolated, ReplayError: inconsistent records.
     """
@@ -92,6 +92,7 @@ def _verify(directory: pathlib.Path) -> Verified:
             return _verify_member(directory, member_info)
     info = format.describe(path)
     format.check_votes(path, info)
+    info.log.refuse_damage(path)
     snapshots = tuple(_verified_snapshots(LogFiles.at(directory), info))
     _check_snapshots(directory, snapshots)
     image = LogFiles.at(directory).image()

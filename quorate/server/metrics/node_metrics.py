@@ -49,6 +49,9 @@ SNAPSHOT_BYTES: Final = gauge(
 SNAPSHOT_FAILURES: Final = counter(
     "snapshot_failures", "Snapshots that could not be written. The node tries again; meanwhile its log grows."
 )
+DAMAGED_FILES: Final = gauge(
+    "damaged_files", "Segments and snapshots in which this node has found damage, at its start or since."
+)
 DISK_FREE: Final = gauge(
     "disk_free_bytes",
     "Free space on the metadata disk, sampled every second.",
@@ -107,6 +110,7 @@ def node_samples(node: RaftNode) -> Iterator[Sample]:
     yield SNAPSHOT_AGE.of(max(0, now - node.snapshots.schedule.last_ms) / 1000)
     yield SNAPSHOT_BYTES.of(node.snapshots.schedule.bytes_since)
     yield SNAPSHOT_FAILURES.of(node.snapshots.failures)
+    yield DAMAGED_FILES.of(len(node.log.damage.file_names))
     if node.space.free_bytes is not None:
         yield DISK_FREE.of(node.space.free_bytes)
     yield DISK_LOW.of(node.disk_low)

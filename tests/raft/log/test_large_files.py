@@ -150,8 +150,7 @@ def test_a_start_reads_only_the_header_of_a_large_snapshot_that_is_not_the_newes
     for one in (older, ID):
         content = b"".join(batch.data for batch in snapshot_batches(one))
         (tmp_path / snapshot_name(one)).write_bytes(content if one == ID else content[:-1])
-    with pytest.raises(SnapshotRefused):
-        survey(RealFiles(), tmp_path, "read")
+    assert [damage.snapshot_id for damage in survey(RealFiles(), tmp_path, "read").damage] == [older]
     log, report = SegmentedLog.open(RealFiles(), tmp_path)
     with closing(log):
         assert report.snapshots == (older, ID)

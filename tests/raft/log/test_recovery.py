@@ -40,7 +40,6 @@ from tests.raft.log.building import (
     snapshot_batches,
     snapshot_bytes,
     voters,
-    write_snapshot,
 )
 from tests.raft.log.damaged_logs import (
     BATCH,
@@ -436,18 +435,6 @@ def test_a_start_decodes_only_the_first_records_and_verification_all(
     survey(RealFiles(), tmp_path, "update").close()
     with pytest.raises(UnknownRecord):
         survey(RealFiles(), tmp_path, "read")
-
-
-def test_a_damaged_older_snapshot_stops_the_start_despite_a_newer_one(tmp_path: Path) -> None:
-    log, _ = open_log(tmp_path)
-    log.append(row(5), Offset(0))
-    log.flush()
-    write_snapshot(log, point(4, 1))
-    write_snapshot(log, point(8, 1))
-    log.close()
-    flip(tmp_path / snapshot_name(point(4, 1)), 60)
-    with pytest.raises(SnapshotRefused):
-        open_log(tmp_path)
 
 
 def test_recovery_rejects_an_invalid_header_with_a_matching_crc(tmp_path: Path) -> None:

@@ -52,7 +52,7 @@ def storage_info(
     elif check:
         raise WrongUsage("--check needs the configuration of a Quorate node.", where=str(path))
     elif directory is not None:  # Quorate does not validate a Kafka configuration.
-        info = describe_any_directory(directory)
+        info = describe_any_directory(directory, as_for_start=True)
         printer.show(_info_document(directory, info) | {"start": None}, *_info_lines(directory, info))
 
 
@@ -80,7 +80,7 @@ def _show_node(
 ) -> None:
     is_empty = check and directory is not None and _is_empty(directory)
     try:
-        info = None if directory is None or is_empty else describe_any_directory(directory)
+        info = None if directory is None or is_empty else describe_any_directory(directory, as_for_start=True)
     except ExplainedError as error:
         raise (start_refusal(path, raw, None) or error) from None
     refusal = start_refusal(path, raw, info, is_empty=is_empty)
