@@ -50,6 +50,7 @@ _SIMULATOR_KINDS: Final = (
     "static",
     "bootstrap",
     "first-start",
+    "damage",
 )
 _ZOOKEEPERS: Final = ("quorate", "apache")
 _BROKER_SETUPS: Final = ((), ("--kafka", VERSIONS[0]), ("--controllers", "mixed", "--extra-moves", "2"))

@@ -133,6 +133,23 @@ def test_the_service_monitor_and_the_backup_have_the_names_that_the_alerts_expec
     assert items["CronJob"]["metadata"]["name"] == f"{job}-backup"
 
 
+@pytest.mark.parametrize(("kind", "folder"), [("controllers", "controller"), ("ensemble", "zookeeper")])
+def test_each_node_has_a_job_that_verifies_its_volume_on_its_machine(kind: str, folder: str) -> None:
+    needs("helm")
+    items = list(yaml.safe_load_all(render("main", {"kind": kind, "backup": {"enabled": True}})))
+    jobs = [item for item in items if "-verify-" in item["metadata"]["name"]]
+
+    assert len(jobs) == 3
+    for job in jobs:
+        node = "main-" + job["metadata"]["name"].rpartition("-")[2]
+        pod = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+        (term,) = pod["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        assert term["labelSelector"]["matchLabels"] == {"statefulset.kubernetes.io/pod-name": node}
+        assert pod["volumes"][-1]["persistentVolumeClaim"] == {"claimName": f"data-{node}", "readOnly": True}
+        assert pod["containers"][0]["args"] == ["log", "verify", f"/var/lib/quorate/{folder}"]
+    assert "-verify-" not in render("main", {"kind": kind, "backup": {"enabled": True, "verify": False}})
+
+
 @pytest.mark.parametrize("name", ["kafka.prod", "123", "no"])
 def test_a_release_name_that_cannot_name_a_service_is_rejected(name: str) -> None:
     needs("helm")
@@ -224,7 +241,7 @@ def pods(**values: object) -> list[dict]:
     """The nodes' pod template, followed by the backup, recovery and test pods."""
     needs("helm")
     items = list(yaml.safe_load_all(render("main", values | {"backup": {"enabled": True}, "recovery": True})))
-    specs = {item["kind"]: item.get("spec") for item in items}
+    specs = {item["kind"]: item.get("spec") for item in reversed(items)}
     templates = [specs["StatefulSet"]["template"], specs["CronJob"]["jobTemplate"]["spec"]["template"]]
     return templates + [item for item in items if item["kind"] == "Pod"]
 

@@ -103,6 +103,8 @@ backup:
   enabled: false
   schedule: "17 * * * *"
   keep: 48
+  # On the same schedule, a job for each node runs `quorate log verify`. It mounts that node's volume read-only.
+  verify: true
   storage:
     # The default is 10Gi for controllers, and 30Gi for an ensemble.
     size: ""

@@ -373,6 +373,47 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'quorate_damaged_files{job="quorate", instance="a"}', values: 0x9 1x10}
+    alert_rule_test:
+      - {alertname: QuorateDamagedFiles, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateDamagedFiles
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, instance: a}
+            exp_annotations:
+              summary: A node has found damage in its log or in a snapshot.
+              cause: Bytes have changed on its disk. The node has replaced that part with a snapshot, so nothing is lost yet.
+              fix: Check the disk, and the file that the node's log names. The alert ends at a restart that finds no damage.
+              guide: docs/recovery-reference.md#a-damaged-directory
+              runbook_url: docs/alerts.md#quoratedamagedfiles
+
+  # At minute 10 a timer finds damage, and three CronJobs start: one fails, one succeeds, and one is still running.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_backup_directory_damaged{backup="quorate", instance="a"}', values: 0x9 1x10}
+      - {series: 'kube_cronjob_status_last_schedule_time{cronjob="quorate-verify-1"}', values: 0x9 600x10}
+      - {series: 'kube_cronjob_status_last_successful_time{cronjob="quorate-verify-1"}', values: 5x20}
+      - {series: 'kube_cronjob_status_last_schedule_time{cronjob="quorate-verify-2"}', values: 0x9 600x10}
+      - {series: 'kube_cronjob_status_last_successful_time{cronjob="quorate-verify-2"}', values: 5x9 605x10}
+      - {series: 'kube_cronjob_status_last_schedule_time{cronjob="quorate-verify-3"}', values: 0x9 600x10}
+      - {series: 'kube_cronjob_status_active{cronjob="quorate-verify-3"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: QuorateVerificationFailed, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateVerificationFailed
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {backup: quorate, severity: warning, instance: a}
+            exp_annotations: &VerificationFailed
+              summary: A node's directory has failed the checks of the scheduled backup.
+              cause: A file is damaged or unreadable, so the node may be unable to restart. On Kubernetes, the job may also
+                have been unable to run.
+              fix: Run `quorate log verify` on the node's directory, and follow its advice before you restart the node.
+              guide: docs/recovery-reference.md#a-damaged-directory
+              runbook_url: docs/alerts.md#quorateverificationfailed
+          - {exp_labels: {cronjob: quorate-verify-1, severity: warning}, exp_annotations: *VerificationFailed}
+
+  - interval: 1m
+    input_series:
       - series: quorate_disk_slow{job="quorate", instance="a"}
         values: 0x6 1x2 1x9
     alert_rule_test:

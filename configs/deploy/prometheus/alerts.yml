@@ -317,6 +317,17 @@ groups:
           guide: docs/troubleshooting.md#full-disk
           runbook_url: docs/alerts.md#quoratesnapshotfailing
 
+      - alert: QuorateDamagedFiles
+        expr: quorate_damaged_files > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A node has found damage in its log or in a snapshot.
+          cause: Bytes have changed on its disk. The node has replaced that part with a snapshot, so nothing is lost yet.
+          fix: Check the disk, and the file that the node's log names. The alert ends at a restart that finds no damage.
+          guide: docs/recovery-reference.md#a-damaged-directory
+          runbook_url: docs/alerts.md#quoratedamagedfiles
+
       - alert: QuorateDiskSlow
         expr: quorate_disk_slow == 1
         for: 5m
@@ -501,6 +512,25 @@ groups:
             collector or kube-state-metrics.
           guide: docs/deploy.md#scheduled-backups
           runbook_url: docs/alerts.md#quoratebackuptooold
+
+      # On Kubernetes, it fires if a node's last job has ended, and none has succeeded since it was scheduled.
+      - alert: QuorateVerificationFailed
+        expr: |
+          quorate_backup_directory_damaged == 1
+          or max by (namespace, cronjob) (
+            kube_cronjob_status_last_schedule_time{cronjob=~"quorate.*-verify-[0-9]+"}
+            unless kube_cronjob_status_last_successful_time >= kube_cronjob_status_last_schedule_time
+            unless kube_cronjob_status_active > 0
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A node's directory has failed the checks of the scheduled backup.
+          cause: A file is damaged or unreadable, so the node may be unable to restart. On Kubernetes, the job may also
+            have been unable to run.
+          fix: Run `quorate log verify` on the node's directory, and follow its advice before you restart the node.
+          guide: docs/recovery-reference.md#a-damaged-directory
+          runbook_url: docs/alerts.md#quorateverificationfailed
 
       - alert: QuorateBackupNotConfirmed
         expr: |

@@ -24,6 +24,7 @@ from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.printable import concatenated
 from quorate.network.cluster_client import DiscoveryDenied, NoResponse
 from quorate.procedures.backups.backup import Backup, replay_backup
+from quorate.procedures.backups.directory_check import check_directory
 from quorate.procedures.backups.rotation import OldBackups, Rotated, Rotation
 from quorate.procedures.backups.source import ReadState, read_directory, read_from_leader
 from quorate.procedures.backups.tree_backup import TreeBackup, replay_tree_backup
@@ -94,7 +95,7 @@ def rotate(
         typer.Option(
             "--fallback-directory",
             metavar="DIRECTORY",
-            help="A node's directory, to read if no leader responds or no server is given.",
+            help="A node's directory, to verify, and to read if no leader responds or no server is given.",
         ),
     ] = None,
     dry_run: DryRunOption = False,
@@ -116,8 +117,12 @@ def rotate(
         state = _read_with_fallback(printer, common, directory)
         written = state.write(path)
     printer.warn(_warnings(state))
-    rotation.write_metrics(written)
+    del state  # the verification needs as much memory again
     cleanup = rotation.remove_old(written, keep)
+    with printer.progress("Verifying the node's directory"):
+        checked = check_directory(directory)
+    printer.warn(checked.warnings)
+    rotation.write_metrics(written, is_directory_damaged=checked.has_failed)
     printer.warn(_rotation_warnings(cleanup))
     printer.show(
         {

@@ -26,6 +26,7 @@ _TIME: Final = r"\d{8}T\d{6}\.\d{3}Z"
 _FILES: Final = RealFiles()
 LAST_SUCCESS_METRIC: Final = "quorate_backup_last_success_timestamp_seconds"
 CONFIRMED_METRIC: Final = "quorate_backup_leader_confirmed"
+DAMAGED_METRIC: Final = "quorate_backup_directory_damaged"
 _READABLE_BY_ALL: Final = 0o644
 
 
@@ -144,12 +145,16 @@ class Rotation:
             of_other_histories=old.of_other_histories,
         )
 
-    def write_metrics(self, new: BackupHeader) -> None:
+    def write_metrics(self, new: BackupHeader, *, is_directory_damaged: bool | None = None) -> None:
         """Writes NAME.prom for the textfile collector of the node exporter, which runs as another user."""
-        gauges = (
+        gauges = [
             (LAST_SUCCESS_METRIC, "When the last verified backup began.", self._now_s),
             (CONFIRMED_METRIC, "1 if a majority confirmed its leader.", 1 if new.leader_confirmed else 0),
-        )
+        ]
+        if is_directory_damaged is not None:
+            gauges.append(
+                (DAMAGED_METRIC, "1 if the node's directory fails log verify.", int(is_directory_damaged))
+            )
         text = "".join(
             f'# HELP {gauge} {meaning}\n# TYPE {gauge} gauge\n{gauge}{{backup="{self._name}"}} {value}\n'
             for gauge, meaning, value in gauges

@@ -186,6 +186,17 @@ def test_the_fallback_is_unconfirmed_and_leaves_the_confirmed_backup(rotate, dis
     assert 'confirmed{backup="quorate"} 0' in (folder / "quorate.prom").read_text()
 
 
+def test_rotation_reports_damage_in_the_nodes_directory_and_still_saves_a_backup(rotate, disk, folder):
+    rotate(disk)
+    assert 'damaged{backup="quorate"} 0' in (folder / "quorate.prom").read_text()
+    (disk.path / "quorum-state").write_text("damaged")
+
+    saved = rotate(disk, keep=2)
+
+    assert saved["file"] in stored(folder)
+    assert 'damaged{backup="quorate"} 1' in (folder / "quorate.prom").read_text()
+
+
 def test_a_backup_that_fails_its_verification_changes_nothing(rotate, disk, folder, monkeypatch):
     rotate(disk)
     before = {path: path.read_bytes() for path in folder.iterdir()}
@@ -214,3 +225,4 @@ def test_rotate_asks_the_servers_of_the_command_config_before_its_fallback(run, 
     ran = run("snapshot", "rotate", str(tmp_path), "--keep", "1", *options, "--output", "json")
 
     assert json.loads(ran.out)["leader_confirmed"]
+    assert "damaged" not in (tmp_path / "quorate.prom").read_text()

@@ -154,7 +154,7 @@ def test_alerts_name_metrics_that_exist() -> None:
     names = {family.name for role in ("controller", "broker") for family in families(role)}  # type: ignore[arg-type]
 
     names |= {family.name for family in declared_in(member_metrics)}
-    names |= {rotation.LAST_SUCCESS_METRIC, rotation.CONFIRMED_METRIC}
+    names |= {rotation.LAST_SUCCESS_METRIC, rotation.CONFIRMED_METRIC, rotation.DAMAGED_METRIC}
 
     found = set(re.findall(r"quorate_\w+", rules))
     assert len(found) >= 8
