@@ -195,13 +195,21 @@ def _flip(path: pathlib.Path, position: int) -> None:
 def test_a_node_refuses_a_flipped_log_bit_and_names_file_byte_and_offset(
     left: KilledNodeDirectory, refused: Refusing
 ) -> None:
-    pieces = left.pieces()
-    hit = pieces[len(pieces) // 2]
+    snapshot_end = LogFiles.at(left.node.data).newest_state.offset
+    hit = next(piece for piece in left.pieces() if piece.batch.base_offset >= snapshot_end)
     _flip(hit.path, hit.position + PREFIX_BYTES + len(hit.batch.data) // 2)
 
     said = refused("log-flipped-bit", SEGMENT=hit.path.name)
 
     assert f"{hit.path}, byte {hit.position}, offset {hit.batch.base_offset}\n" in said
+
+
+async def test_a_node_starts_with_all_topics_after_a_bit_flips_before_its_newest_snapshot(
+    left: KilledNodeDirectory,
+) -> None:
+    _flip(left.segment, PREFIX_BYTES + 9)
+
+    assert f"{left.segment.name} is damaged at offset 0" in await _started(left)
 
 
 async def test_a_torn_tail_is_cut_and_reported_and_nothing_acknowledged_is_lost(
