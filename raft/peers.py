@@ -144,6 +144,10 @@ class PeerLinks:
         self._submit = submit
         await self._pool.run(task_status=task_status)
 
+    def send_certificates_digest(self, digest: Callable[[], int]) -> None:
+        """Adds the current result of this function to each Fetch request for a Quorate leader."""
+        self._fetches.certificates_digest = digest
+
     def send(self, request: SendRequest) -> None:
         """Sends a request. Exactly one event reports the result, to the inbox of a node that may be in a turn."""
         if isinstance(request.request, FetchRequest | FetchSnapshotRequest):

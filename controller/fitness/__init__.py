@@ -11,4 +11,6 @@ probes.py       connects to brokers, and to this controller's own addresses
 watch.py        runs the requests and probes
 
 `broker_connections` records how the brokers are connected to the leader, and reports those that do not fetch.
+`reconnection` compares their TLS handshakes with the voters' certificates. It takes its evidence from
+`reconnection_watch`, and from `established_cas` which CAs need no proof.
 """

@@ -16,7 +16,7 @@ from quorate.controller.wording import listed, one_line
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.network.call import Call
-from quorate.network.handshakes import Handshake
+from quorate.network.certificate_reports import Handshake
 from quorate.raft.node import RaftNode
 from quorate.server.conditions import Condition, ConditionKind
 
@@ -137,7 +137,7 @@ class BrokerConnections:
     def _unfenced(self) -> Iterator[tuple[NodeId, _Broker]]:
         registered = self._machine.image.cluster.brokers if self._node.leads else {}
         for id, broker in self._brokers.items():
-            if broker.heartbeats and id in registered and not registered[id].fenced:
+            if id in registered and not registered[id].fenced:
                 yield id, broker
 
 

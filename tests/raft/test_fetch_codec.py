@@ -367,3 +367,23 @@ def test_only_quorate_gets_the_leaders_directory_id(is_for_kafka: bool) -> None:
         frame = writer.write(FetchResponse(leader=attrs.evolve(LEADER, directory_id=known)), NEWEST, 1)
         assert frame is not None
         assert (directory_id.bytes in frame) is (known is not None and not is_for_kafka)
+
+
+@pytest.mark.parametrize("high_watermark", [None, Offset(5)])
+def test_each_fetch_carries_the_current_digest_of_the_certificates(high_watermark):
+    request = FetchRequest(
+        replica=KEYS[2],
+        epoch=Epoch(3),
+        offset=Offset(5),
+        last_fetched_epoch=Epoch(3),
+        max_wait_ms=500,
+        max_bytes=1,
+        high_watermark=high_watermark,
+    )
+    codec, reader = form(), RequestReader()
+
+    for digest in (0, 0, 0, 11, 11, 11, 12, 12, 0):
+        codec.certificates_digest = lambda digest=digest: digest
+        frame = codec.write(request, 18, 1)
+        assert reader.decode(frame[4:]).body.certificates_digest == digest
+        assert (frame == generally(request, 18, 1)) == (digest == 0)

@@ -29,11 +29,16 @@ _MIN_WAIT_S: Final = 3.0
 
 
 async def try_leader(
-    session: Session, target_id: int, wait_s: float, report: Callable[[str], None]
+    session: Session,
+    target_id: int,
+    wait_s: float,
+    report: Callable[[str], None],
+    *,
+    ignores_certificates: bool = False,
 ) -> Outcome:
     """Repeats the move until the voter leads, and raises unless every unfenced broker reaches it."""
     deadline = trio.current_time() + wait_s
-    outcome = await _move(session, target_id, deadline, report)
+    outcome = await _move(session, target_id, deadline, report, ignores_certificates=ignores_certificates)
     if outcome.leader_id != target_id:
         return outcome
     # A new leader grants each broker a session, so it has fenced none yet.
@@ -68,11 +73,20 @@ def _why_missing(missing: set[int], response: DescribeQuorumResponse, wait_s: fl
     return why if missing.isdisjoint(reported) else "\n".join([why, *response.remarks.splitlines()])
 
 
-async def _move(session: Session, target_id: int, deadline: float, report: Callable[[str], None]) -> Outcome:
+async def _move(
+    session: Session,
+    target_id: int,
+    deadline: float,
+    report: Callable[[str], None],
+    *,
+    ignores_certificates: bool,
+) -> Outcome:
     reported = None
     while target_id not in (await quorum_view(session)).locking_out:
         try:
-            outcome = await move_leader(session, target_id, dry_run=False)
+            outcome = await move_leader(
+                session, target_id, dry_run=False, ignores_certificates=ignores_certificates
+            )
             if outcome.leader_id == target_id or trio.current_time() >= deadline:
                 return outcome
         except (NotYet, TimedOut, NoResponse) as error:

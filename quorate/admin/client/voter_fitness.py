@@ -7,6 +7,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.text.wording import node_names
 from quorate.server.conditions import Condition, ConditionKind
 
 
@@ -39,6 +40,19 @@ def fitness_of(quorum: QuorumView, voter_id: int) -> VoterFitness:
 def voters_with(quorum: QuorumView, fitness: VoterFitness) -> frozenset[int]:
     ids = (voter.id for voter in quorum.voters if voter.id is not None)
     return frozenset(id for id in ids if fitness_of(quorum, id) is fitness)
+
+
+def unreported_certificate_notes(quorum: QuorumView, successors: Set[int]) -> list[str]:
+    """Returns a note if these voters or the leader give no evidence about TLS, which is no reason to refuse."""
+    unreported = quorum.nodes_with(ConditionKind.NO_CERTIFICATE_REPORT)
+    unchecked = successors if quorum.leader_id in unreported else successors & unreported
+    if not unchecked:
+        return []
+    note = (
+        f"The certificates of {node_names('voter', unchecked)} were not compared with the brokers', "
+        "because controllers of Kafka and of Quorate 0.10.0 do not report certificates."
+    )
+    return [note]
 
 
 def with_later_report(quorum: QuorumView, from_leader: Set[Condition]) -> QuorumView:

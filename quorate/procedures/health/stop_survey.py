@@ -1,6 +1,6 @@
 """Reads what `ok-to-stop` needs of a cluster, and applies `stop_rules` to it."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from typing import Final
 
 import attrs
@@ -12,11 +12,12 @@ from quorate.admin.client.quorum_view import check_reachable
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.replication import STALLED_MS, read_metadata_lags, read_observations
 from quorate.admin.client.session import Session
-from quorate.admin.client.voter_fitness import with_later_report
+from quorate.admin.client.voter_fitness import unreported_certificate_notes, with_later_report
 from quorate.admin.text.wording import node_names
 from quorate.cluster.leader_search import ask_leader
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.network.addresses import Address
+from quorate.procedures.health.certificate_rules import certificate_obstacles
 from quorate.procedures.health.stop_rules import (
     BrokerFacts,
     Obstacle,
@@ -25,7 +26,7 @@ from quorate.procedures.health.stop_rules import (
     unreported_fitness_notes,
     voter_obstacles,
 )
-from quorate.server.conditions import conditions_of
+from quorate.server.conditions import Condition, conditions_of
 from quorate.server.observations import DELAYED_SHUTDOWNS
 
 _ASKED_BROKERS: Final = 3
@@ -69,7 +70,9 @@ async def _check_voters(session: Session, stop: Stop, quorum: QuorumView) -> lis
     fetches = await heard_by_leader(session, others, only_voters=True)
     heard = {id for id in fetches if fetches[id]}
     if obstacles := voter_obstacles(quorum, stop.controllers, heard):
-        return obstacles
+        # The view may describe a voter's former process, so its certificates must not end a wait.
+        doubts = _check_certificates(stop, quorum, heard, quorum.conditions)
+        return obstacles + [attrs.evolve(obstacle, is_lasting=False) for obstacle in doubts]
     # A leader counts as in sync. If it has just been cut off, only its successor's report shows that.
     response, report = await ask_leader(session, session.timeout_ms)
     if report.leader_epoch != quorum.leader_epoch:
@@ -77,10 +80,23 @@ async def _check_voters(session: Session, stop: Stop, quorum: QuorumView) -> lis
             Obstacle("the quorum's leader changed during the check", "repeat the command", is_certain=False)
         ]
     # The fetches may have come from a restarted voter, while the view describes its former process.
-    quorum = with_later_report(quorum, conditions_of(response))
-    if not (obstacles := voter_obstacles(quorum, stop.controllers, heard)):
+    reported = conditions_of(response)
+    quorum = with_later_report(quorum, reported)
+    obstacles = voter_obstacles(quorum, stop.controllers, heard)
+    obstacles += _check_certificates(stop, quorum, heard, reported)
+    if not obstacles:
         session.reporter.warn(unreported_fitness_notes(quorum, stop.controllers, heard))
+        if quorum.leader_id in stop.controllers:
+            session.reporter.warn(unreported_certificate_notes(quorum, others))
     return obstacles
+
+
+def _check_certificates(
+    stop: Stop, quorum: QuorumView, heard: Set[int], reported: Set[Condition]
+) -> list[Obstacle]:
+    if stop.ignores_certificates:
+        return []
+    return [*certificate_obstacles(quorum, stop.controllers, heard, reported)]
 
 
 async def _check_brokers(

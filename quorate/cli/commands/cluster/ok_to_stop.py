@@ -40,6 +40,12 @@ async def ok_to_stop(
             help="Let this topic become unavailable; comma-separated or repeated. PREFIX* waives a prefixed ACL.",
         ),
     ] = None,
+    ignore_certificates: Annotated[
+        bool,
+        typer.Option(
+            "--ignore-certificates", help="Accept that brokers may not get through TLS at the next leader."
+        ),
+    ] = False,
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait for a yes, up to --timeout or one hour, if waiting can help.")
     ] = False,
@@ -48,6 +54,7 @@ async def ok_to_stop(
 
     Each partition with one of them in its ISR must keep a leader and its min.insync.replicas. A majority of the voters
     must stay in sync, with one that is not known to lock the brokers out. A node in combined mode counts in both roles.
+    With TLS, the brokers must be able to connect to one of them, and no former certificate that they need may be lost.
     The answer holds for this moment and reserves nothing, so let only one person or script stop nodes.
 
     It judges only what the stop makes worse, so a node that is already down may stop. It cannot tell if the answer
@@ -60,6 +67,7 @@ async def ok_to_stop(
         controllers={*(controller or ())},
         racks={*(rack or ())},
         accepted={*parsing.names(accept_outage or ())},
+        ignores_certificates=ignore_certificates,
     )
     if not (named.brokers or named.controllers or named.racks):
         raise WrongUsage("No node given.", remedy="add --broker ID, --controller ID or --rack NAME")

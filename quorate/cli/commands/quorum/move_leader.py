@@ -28,17 +28,31 @@ async def move_leader(
             "Takes up to --timeout, or two minutes.",
         ),
     ] = False,
+    ignore_certificates: Annotated[
+        bool,
+        typer.Option(
+            "--ignore-certificates", help="Move it even if brokers would not get through TLS there."
+        ),
+    ] = False,
 ) -> None:
     """Makes a voter the leader of the quorum.
 
     The leader or that voter must run Quorate. Metadata writes pause for one election. Refuses to run if the voter
-    lags or would not keep the leadership. Without --wait, this is one attempt, which nothing stores. Exit code 1 if
-    another voter leads afterwards.
+    lags, would not keep the leadership, or would reject a broker's certificate. Without --wait, this is one attempt,
+    which nothing stores. Exit code 1 if another voter leads afterwards.
     """
     if wait and not dry_run:
-        outcome = await try_leader(session, node_id, session.given_timeout_s or _WAIT_S, announce)
+        outcome = await try_leader(
+            session,
+            node_id,
+            session.given_timeout_s or _WAIT_S,
+            announce,
+            ignores_certificates=ignore_certificates,
+        )
     else:
-        outcome = await leader_move.move_leader(session, node_id, dry_run=dry_run)
+        outcome = await leader_move.move_leader(
+            session, node_id, dry_run=dry_run, ignores_certificates=ignore_certificates
+        )
     before, leader_id, epoch = outcome.before, outcome.leader_id, outcome.leader_epoch
     if before.leader_id == node_id:
         lines = [f"Controller {node_id} already leads epoch {epoch}."]
