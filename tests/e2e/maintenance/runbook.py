@@ -34,6 +34,12 @@ def printed(section: str, command: str) -> list[str]:
     return shlex.split(line, comments=True)
 
 
+def steps_of(subsection: str) -> list[str]:
+    """Returns the numbered steps of a subsection."""
+    text = _PAGE.read_text().partition(f"\n### {subsection}\n")[2].partition("\n#")[0]
+    return re.findall(r"^\d\. (.*)", text, re.MULTILINE)
+
+
 def printed_blocks() -> list[str]:
     """Returns the rolling restart's settings and its loop."""
     return re.findall(r"```sh\n(.*?)```", _section("Rolling restart"), re.DOTALL)
@@ -87,11 +93,12 @@ class Operator:
 
     def __init__(self, cluster: Cluster, bootstrap: str | None = None, *, profile: str | None = None) -> None:
         """With a `profile`, the loop's commands get no option at all."""
-        self._cluster, self._bootstrap, self._profile = cluster, bootstrap, profile
+        self._cluster, self._profile = cluster, profile
         self.restarted: list[int] = []
         """The nodes that the last loop has restarted."""
         target = ("--profile", profile) if profile else ("--bootstrap", bootstrap)
         self._options = (*target, "--timeout", cluster.within_s)
+        self._variable = f"QUORATE_PROFILE={profile}" if profile else f"QUORATE_BOOTSTRAP={bootstrap}"
 
     async def run(self, *words: object) -> Any:
         """Returns the JSON of a command that must succeed."""
@@ -105,12 +112,9 @@ class Operator:
         settings = cluster.directory / "client.properties"
         settings.write_text(f"default.api.timeout.ms={self.request_timeout_ms}\n")
         trial = "yes" if controllers and controllers[0].kind is Kind.QUORATE else ""
-        target = (
-            f"QUORATE_PROFILE={self._profile}" if self._profile else f"QUORATE_BOOTSTRAP={self._bootstrap}"
-        )
         options = "" if self._profile else f"--command-config {settings.name}"
         script = f"""
-            export {target}
+            export {self._variable}
             controllers=({" ".join(str(node.id) for node in controllers)})
             brokers=({" ".join(str(node.id) for node in brokers)})
             trial={trial}
@@ -140,7 +144,7 @@ class Operator:
         """Runs the page's failover drill in bash."""
         (drill,) = re.findall(r"```sh\n(.*?)```", _section("Failover drill"), re.DOTALL)
         script = f"""
-            export QUORATE_BOOTSTRAP={self._bootstrap}
+            export {self._variable}
             quorate() {{ {shlex.join(self._cluster.quorate_launcher)} "$@"; }}
             {drill}"""
         shell = await trio.run_process(
