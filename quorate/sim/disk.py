@@ -112,7 +112,7 @@ class SimLog(MemoryLog):
         self._batches._batches[index] = attrs.evolve(victim, data=data)
         return True
 
-    def damage(self) -> str | None:
+    def find_corruption(self) -> str | None:
         """Describes the first corrupt or misplaced batch, as log recovery would."""
         for batch in self._batches.batches:
             try:

@@ -154,7 +154,7 @@ class Nemesis:
 
     def _start(self, node: SimNode) -> None:
         """Starts a node. If log recovery finds corruption, the node first gets a new directory."""
-        damage = node.disk.log.damage() if self._options.rot_every_ms is not None else None
+        damage = node.disk.log.find_corruption() if self._options.rot_every_ms is not None else None
         if damage is not None:
             self._marks["damage found at start"] += 1
             self._trace.fault(node.name, f"refuses its damaged log, and gets a new directory: {damage}")

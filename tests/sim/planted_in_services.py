@@ -498,7 +498,7 @@ def full_disk_ignored() -> Iterator[None]:
     worlds=bad_disks,
 )
 def damaged_log_not_noticed() -> Iterator[None]:
-    with patch.object(SimLog, "damage", lambda log: None):
+    with patch.object(SimLog, "find_corruption", lambda log: None):
         yield
 
 
