@@ -143,8 +143,8 @@ def test_each_node_has_a_job_that_verifies_its_volume_on_its_machine(kind: str, 
     for job in jobs:
         node = "main-" + job["metadata"]["name"].rpartition("-")[2]
         pod = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-        (term,) = pod["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
-        assert term["labelSelector"]["matchLabels"] == {"statefulset.kubernetes.io/pod-name": node}
+        (rule,) = pod["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        assert rule["labelSelector"]["matchLabels"] == {"statefulset.kubernetes.io/pod-name": node}
         assert pod["volumes"][-1]["persistentVolumeClaim"] == {"claimName": f"data-{node}", "readOnly": True}
         assert pod["containers"][0]["args"] == ["log", "verify", f"/var/lib/quorate/{folder}"]
     assert "-verify-" not in render("main", {"kind": kind, "backup": {"enabled": True, "verify": False}})
