@@ -43,7 +43,7 @@ class ReconnectionWatch:
         """The registered brokers that have started during this leadership."""
 
     def on_heartbeat(self, broker_id: int, handshake: Handshake | None) -> None:
-        broker = self._machine.image.cluster.brokers.get(broker_id)
+        broker = self._machine.image.cluster.broker(broker_id)
         if handshake is None or broker is None or not broker.fenced:
             return
         start = self._starts.get(broker_id)
@@ -111,5 +111,6 @@ class ReconnectionWatch:
         return handshakes
 
     def _unconnected_brokers(self) -> set[int]:
-        unfenced = {broker.id for broker in self._machine.image.cluster.brokers.values() if not broker.fenced}
+        brokers = self._machine.image.cluster.brokers.values()
+        unfenced: set[int] = {broker.id for broker in brokers if not broker.fenced}
         return unfenced - {id for id, _ in self._connections.of_unfenced_brokers()}

@@ -148,6 +148,29 @@ async def test_brokers_of_both_kafka_releases_lose_no_write_in_the_manuals_chang
         print(f"{len(stream.acknowledged)} writes were acknowledged, and {len(stream.failed)} failed")  # noqa: T201
 
 
+@pytest.mark.full
+async def test_the_rolling_restart_changes_the_controllers_ca_without_a_reload(tmp_path):
+    layout = Layout(
+        controller_kind=Kind.QUORATE, lightweight_ids=(101,), has_acls=False, fetch_timeout_ms=15_000
+    )
+    async with MutualTls(tmp_path, layout) as cluster:
+        await cluster.start()
+        operator = await cluster.operator()
+        await cluster.replace({"trust": OLD_CA.pem + NEW_CA.pem})
+        (tmp_path / "renewed.pem").write_text(issue("controller", NEW_CA).keystore())
+
+        async def use_new_keystore():
+            (stopped,) = (voter for voter in cluster.voters if not voter.running)
+            stopped.files.config.write_text(
+                stopped.files.config.read_text().replace("controller.pem", "renewed.pem")
+            )
+
+        (await operator.run_loop(cluster.voters, [], use_new_keystore)).checked()
+
+        assert all("renewed.pem" in voter.files.config.read_text() for voter in cluster.voters)
+        assert " CA " not in await cluster.quorate("cluster", "health", "--profile", "tls")
+
+
 async def join(cluster, leader, ids, port):
     """Registers and unfences simulated brokers, each on a connection of its own. Their sessions outlast the test."""
     options = cluster.options(leader, 60)
