@@ -71,6 +71,11 @@ async def ok_to_stop(
     )
     if not (named.brokers or named.controllers or named.racks):
         raise WrongUsage("No node given.", remedy="add --broker ID, --controller ID or --rack NAME")
+    _answer(session, *await _final_survey(session, named, wait=wait))
+
+
+async def _final_survey(session: CommandSession, named: Stop, *, wait: bool) -> tuple[Stop, list[Obstacle]]:
+    """Checks the stop once, or with `wait` until no obstacle is left, one is lasting, or the time is up."""
     deadline = trio.current_time() + (session.given_timeout_s or DEFAULT_WAIT_S)
     reader = ClusterReader(session)
     last_report, named_topics = "", set[str]()
@@ -78,7 +83,7 @@ async def ok_to_stop(
         stop, obstacles = await _look(reader, named)
         is_final = not obstacles or any(obstacle.is_lasting for obstacle in obstacles)
         if is_final or not wait or trio.current_time() >= deadline:
-            return _answer(session, stop, obstacles)
+            return stop, obstacles
         report = concatenated(*[part for obstacle in obstacles for part in ("; ", obstacle.text)][1:])
         if report != last_report:
             announce(concatenated("Waiting: ", report, "."))

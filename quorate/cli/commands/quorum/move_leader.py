@@ -53,6 +53,13 @@ async def move_leader(
         outcome = await leader_move.move_leader(
             session, node_id, dry_run=dry_run, ignores_certificates=ignore_certificates
         )
+    _report(session, outcome, node_id, dry_run=dry_run, wait=wait)
+
+
+def _report(
+    session: CommandSession, outcome: leader_move.Outcome, node_id: int, *, dry_run: bool, wait: bool
+) -> None:
+    """Prints the outcome, and raises `Refused` if another voter leads."""
     before, leader_id, epoch = outcome.before, outcome.leader_id, outcome.leader_epoch
     if before.leader_id == node_id:
         lines = [f"Controller {node_id} already leads epoch {epoch}."]
