@@ -183,15 +183,13 @@ def _remove_leftovers(files: Files, directory: Path) -> None:
 def _already_formatted(plan: FormatPlan, stored: MetaProperties) -> Formatted:
     where = plan.directory / META_PROPERTIES
     same = (stored.cluster_id, stored.node_id) == (plan.cluster_id, plan.node_id)
-    if same:
-        _check_directory_id(plan, stored, where)
     if plan.ignore_formatted and same:
         return Formatted(meta=stored, already=True)
     raise AlreadyFormatted(
         f"This directory is already formatted, for node {stored.node_id} of cluster {stored.cluster_id}",
         where=where,
         why=f"formatting it for node {plan.node_id} of cluster {plan.cluster_id} would make its data unusable",
-        remedy=f"{_how_to_keep(plan, stored)};\notherwise name an empty directory, or move this one away",
+        remedy=f"{_how_to_keep(plan, stored)};\notherwise {_how_to_replace(plan)}",
     )
 
 
@@ -211,18 +209,15 @@ def _how_to_keep(plan: FormatPlan, stored: MetaProperties) -> str:
     return f"to keep its data, {' and '.join(changes)}"
 
 
-def _check_directory_id(plan: FormatPlan, stored: MetaProperties, where: Path) -> None:
-    """Checks that the other controllers, which have the same list, know this directory by its id."""
-    for voter in plan.initial:
-        if voter.id == stored.node_id and voter.directory_id != stored.directory_id:
-            raise AlreadyFormatted(
-                f"This directory is already formatted, with the directory id {uuid_to_text(stored.directory_id)}",
-                where=where,
-                why="the list of initial controllers gives this node the directory id "
-                + uuid_to_text(voter.directory_id),
-                remedy="give every initial controller the list that this directory was formatted with;\n"
-                "or name an empty directory, or move this one away",
-            )
+def _how_to_replace(plan: FormatPlan) -> str:
+    """Returns advice on how to begin with an empty directory. The list's directory id may have voted already."""
+    advice = "name an empty directory, or move this one away"
+    if not plan.initial:
+        return advice
+    return (
+        f"{advice}.\nIf the cluster has run before, then format with --no-initial-controllers, because a directory id\n"
+        "must not be used twice. For a new cluster, generate new directory ids for --initial-controllers"
+    )
 
 
 def first_voters(plan: FormatPlan, rng: random.Random) -> tuple[uuid.UUID, VotersRecord | None]:
@@ -437,7 +432,7 @@ def _needed_bootstrap(files: Files, directory: Path, log: Survey) -> tuple[DataR
     The file is not set aside, because offline tools recognize a controller's directory by it.
     """
     try:
-        return _read_bootstrap(files, directory)
+        return read_bootstrap(files, directory)
     except SnapshotRefused as error:
         if (log.history.newest_snapshot or LOG_START).offset == 0:
             raise
@@ -446,7 +441,8 @@ def _needed_bootstrap(files: Files, directory: Path, log: Survey) -> tuple[DataR
         return ()
 
 
-def _read_bootstrap(files: Files, directory: Path) -> tuple[DataRecord, ...]:
+def read_bootstrap(files: Files, directory: Path) -> tuple[DataRecord, ...]:
+    """Returns the records that `storage format` wrote for the first leader of an empty log."""
     path = directory / BOOTSTRAP
     checker = SnapshotChecker(LOG_START)
     records: list[DataRecord] = []

@@ -151,7 +151,7 @@ def _format_again(directory: Path) -> str:
 
 def _format_other_list(directory: Path) -> str:
     formatted(directory)
-    return format_error(attrs.evolve(plan(directory, Quorum.INITIAL_CONTROLLERS), ignore_formatted=True))
+    return format_error(plan(directory, Quorum.INITIAL_CONTROLLERS))
 
 
 def _format_identity_lost(directory: Path) -> str:

@@ -127,14 +127,15 @@ def with_list(directory: Path, directory_id_seed: int) -> FormatPlan:
     return attrs.evolve(plan(directory), quorum=Quorum.INITIAL_CONTROLLERS, initial=(voter,))
 
 
-def test_ignore_formatted_fails_for_a_directory_id_that_the_list_lacks(tmp_path):
+def test_ignore_formatted_keeps_a_directory_whatever_id_the_list_gives_it(tmp_path):
     done = format_directory(with_list(tmp_path, 5), random.Random(1))
     again = attrs.evolve(with_list(tmp_path, 5), ignore_formatted=True)
     assert format_directory(again, random.Random(1)) == Formatted(meta=done.meta, already=True)
 
     other = attrs.evolve(with_list(tmp_path, 6), ignore_formatted=True)
-    with pytest.raises(AlreadyFormatted, match="with the directory id"):
-        format_directory(other, random.Random(1))
+    assert format_directory(other, random.Random(1)) == Formatted(meta=done.meta, already=True)
+    with pytest.raises(AlreadyFormatted, match="for node 1 of cluster"):
+        format_directory(attrs.evolve(other, cluster_id="another"), random.Random(1))
 
 
 class ConcurrentFormatFiles(RealFiles):
