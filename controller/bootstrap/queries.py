@@ -26,7 +26,10 @@ from quorate.network.connection import ClientSecurity, Connection, negotiate
 from quorate.network.failures import CallFailed, ConnectFailed, FailureKind
 from quorate.network.hosts import MAX_HOSTS, connect_to_host
 from quorate.raft.bootstrap.machine import Answers, Query
+from quorate.raft.bootstrap.remedies import ALLOW_VOTERS
 from quorate.raft.bootstrap.reports import Report, State, parse_voters
+from quorate.raft.core.election_state import NOT_BEGUN
+from quorate.raft.log.errors import new_cluster_advice
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.server import sentences_of_0_10
 
@@ -106,12 +109,16 @@ class PeerQueries:
 
 
 async def _call(connection: Connection, request: DescribeBootstrapRequest, timeout_ms: int) -> Report:
+    peer = connection.peer
     if connection.version_of(request.api_key) is None:
-        return report_from_versions(connection.peer)
-    try:
-        return from_response(await connection.call(request, timeout_ms))
-    except CallFailed as error:
-        return _veto_report(error.failure.text)
+        report = report_from_versions(peer)
+    else:
+        try:
+            report = from_response(await connection.call(request, timeout_ms))
+        except CallFailed as error:
+            report = _veto_report(error.failure.text)
+    has_begun = peer.quorum_epoch != 0 and peer.log_began_ms != NOT_BEGUN
+    return attrs.evolve(report, begun_quorum=peer.quorum_name) if has_begun else report
 
 
 def report_from_versions(versions: ApiVersionsResponse) -> Report:
@@ -148,7 +155,7 @@ def from_response(response: DescribeBootstrapResponse) -> Report:
     if response.error_code is not ErrorCode.none:
         return _veto_report(
             f"it has rejected the query ({response.error_message or response.error_code.name.upper()}). "
-            "Check that its super.users has this controller's principal"
+            f"Check that its super.users has this controller's principal; {new_cluster_advice(ALLOW_VOTERS)}"
         )
     try:
         if response.state == State.IN_QUORUM:

@@ -4,6 +4,7 @@ It advertises the APIs of a running controller, because clients and brokers take
 get the retriable errors of a controller that is not the active one.
 """
 
+from collections.abc import Callable
 from typing import Any, Final
 
 import attrs
@@ -17,7 +18,8 @@ from quorate.metadata.protocol import cluster, configs, envelope, raft, tokens, 
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
 from quorate.metadata.protocol.leader_move import MoveLeaderRequest
 from quorate.network.call import Call
-from quorate.raft.bootstrap.machine import Bootstrap, Query
+from quorate.raft.bootstrap.machine import Query
+from quorate.raft.bootstrap.reports import Report
 from quorate.raft.core.election_state import NOT_BEGUN
 from quorate.server.access.request_authorizer import RequestAuthorizer
 from quorate.server.authorizer_loading import load_custom_authorizer
@@ -49,12 +51,12 @@ class WaitingService:
     There are no ACLs yet, so the standard authorizer allows only super users.
     """
 
-    def __init__(self, config: ControllerConfig, bootstrap: Bootstrap) -> None:
+    def __init__(self, config: ControllerConfig, on_query: Callable[[Query], Report]) -> None:
         self.serves = frozenset(request_type.api_key for request_type in _REQUESTS)
         self.why = "it is asking its peers"
         """The reason for waiting, which `quorate quorum status` shows."""
         self._node_id = config.node_id
-        self._bootstrap = bootstrap
+        self._on_query = on_query
         self._authorizer = RequestAuthorizer(
             config.authorizer,
             lambda: None,
@@ -67,7 +69,7 @@ class WaitingService:
     ) -> cluster.ApiVersionsResponse:
         api_keys = (*self.serves, cluster.ApiVersionsRequest.api_key)
         response = api_versions_response(MetadataImage.EMPTY, api_keys, kraft_version=0)
-        return attrs.evolve(response, quorum_epoch=0, log_began_ms=NOT_BEGUN)
+        return attrs.evolve(response, quorum_epoch=0, log_began_ms=NOT_BEGUN, waiting_node_id=self._node_id)
 
     def handle(self, call: Call) -> None:
         request = call.request
@@ -85,7 +87,7 @@ class WaitingService:
             return
         if isinstance(call.request, DescribeBootstrapRequest):
             query = Query(node_id=call.request.node_id, is_confirming=call.request.is_confirming)
-            call.respond(to_response(self._bootstrap.on_query(query)))
+            call.respond(to_response(self._on_query(query)))
         else:
             remark = f"controller {self._node_id} has no log yet, and is waiting: {self.why}"
             call.respond(

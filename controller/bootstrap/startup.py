@@ -13,6 +13,13 @@ import trio
 from quorate.controller.advertised_hosts import with_advertised_hosts, with_listed_address
 from quorate.controller.audit.file import check_audit_path
 from quorate.controller.bootstrap.queries import PeerQueries
+from quorate.controller.bootstrap.release import (
+    FORMAT_WITH_RELEASE,
+    InitialVoterCheck,
+    formatted_level,
+    initial_voter_check,
+    release_conflict,
+)
 from quorate.controller.bootstrap.service import NOT_BOOTSTRAPPED, WaitingService
 from quorate.controller.bootstrap.static_quorum import as_static_voter, join_static_quorum
 from quorate.controller.config import ControllerConfig
@@ -23,7 +30,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.features import default_features, format_records, release_name
 from quorate.network.addresses import is_wildcard
 from quorate.network.background import background_tasks
-from quorate.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format
+from quorate.raft.bootstrap.machine import ASK_AGAIN, Answers, Bootstrap, Format, Query, Wait
 from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, Report, State
 from quorate.raft.bootstrap.storage import BootstrapDirectory
 from quorate.raft.log.errors import FormatRefused, new_cluster_advice
@@ -49,13 +56,29 @@ async def bootstrap_directory(
     metrics: BoundMetrics | None,
     stop: trio.Event,
 ) -> ControllerConfig | None:
-    """Bootstraps the directory if needed. Returns the configuration to run with, or None if `stop` was set first.
+    """Bootstraps the directory if needed, and waits while a new quorum could get the wrong release.
+
+    Returns the configuration to run with, or None if `stop` was set first.
 
     Raises:
         StorageRefused, StorageFailed, InvalidSettings: the controller cannot start.
     """
-    if not config.listed_voters:
-        return config
+    effective = (
+        await _bootstrap(config, certificates, bound, metrics, stop) if config.listed_voters else config
+    )
+    if effective is not None and (check := initial_voter_check(effective)):
+        await _compare_releases(effective, check, certificates, bound, metrics, stop)
+        return None if stop.is_set() else effective
+    return effective
+
+
+async def _bootstrap(
+    config: ControllerConfig,
+    certificates: NodeCertificates,
+    bound: list[BoundListener],
+    metrics: BoundMetrics | None,
+    stop: trio.Event,
+) -> ControllerConfig | None:
     rng, directory = random.SystemRandom(), _directory(config)
     if directory.has_static_list:
         config = attrs.evolve(config, bootstrap_voters=())
@@ -64,8 +87,11 @@ async def bootstrap_directory(
         if config.bootstrap_voters and meta is not None and directory.is_unused(meta):
             _explain_unused_directory(meta)
         return _running_config(config, meta)
-    level = config.first_metadata_version
+    level = (formatted_level(config) if meta else 0) or config.first_metadata_version
     own_report = attrs.evolve(own_report, metadata_version=level)
+    if own_report.state is State.EMPTY and (conflict := release_conflict(config, level)):
+        reason = f"{conflict}: {new_cluster_advice(FORMAT_WITH_RELEASE)}"
+        own_report = attrs.evolve(own_report, state=State.VETO, reason=reason)
     check_writable(directory.path)
     check_audit_path(config.audit_log_file)
     certificates.set_advertised(
@@ -79,11 +105,13 @@ async def bootstrap_directory(
         config.bootstrap_servers,
         has_static_list=directory.has_static_list,
         default_id=config.default_cluster_id,
+        is_formatted=meta is not None,
     )
-    service = WaitingService(config, bootstrap)
+    service = WaitingService(config, bootstrap.on_query)
     peers = PeerQueries(config, certificates.client_security())
     with DirectoryLock.held(directory.files, directory.path):
         async with _serving(config, certificates, service, bound, metrics, stop), background_tasks() as tasks:
+            notify_started()
             tasks.start_soon(_cancel_on, stop, tasks.cancel_scope)
             decision = await _decide(config, bootstrap, service, peers, own_report, meta=meta)
     if stop.is_set():
@@ -91,6 +119,45 @@ async def bootstrap_directory(
     directory.format(own_report, decision, format_records(level, default_features(level)), rng)
     _log_decision(config, own_report, decision)
     return _running_config(config, directory.read_meta())
+
+
+async def _compare_releases(
+    config: ControllerConfig,
+    check: InitialVoterCheck,
+    certificates: NodeCertificates,
+    bound: list[BoundListener],
+    metrics: BoundMetrics | None,
+    stop: trio.Event,
+) -> None:
+    """Returns when this initial voter may take part in the first election, or when `stop` is set."""
+    if not check.peers and not check.conflict:
+        return
+    service = WaitingService(config, check.on_query)
+    peers, pacing = PeerQueries(config, certificates.client_security()), _Pacing(config, service)
+
+    async def ask() -> Answers:
+        answers = await peers.ask_all(check.addresses, Query(node_id=config.node_id))
+        check.on_answers(answers)
+        return answers
+
+    wait = None
+    with DirectoryLock.held(RealFiles(), config.metadata_log_dir):
+        # Nearly every start passes at once, so this step leaves the metrics and the service manager alone.
+        async with _serving(config, certificates, service, bound, None, stop), background_tasks() as tasks:
+            tasks.start_soon(_cancel_on, stop, tasks.cancel_scope)
+            if any(isinstance(answer, Report) and answer.node_id < 0 for answer in (await ask()).values()):
+                with trio.move_on_after(config.request_timeout_ms / 1000):
+                    await ask()  # a peer closes its connections when it has passed this check
+            wait = check.decide()
+        if wait is None:
+            return
+        async with _serving(config, certificates, service, bound, metrics, stop), background_tasks() as tasks:
+            notify_started()
+            tasks.start_soon(_cancel_on, stop, tasks.cancel_scope)
+            while wait is not None:
+                await pacing.pause(wait)
+                await ask()
+                wait = check.decide()
 
 
 def _directory(config: ControllerConfig) -> BootstrapDirectory:
@@ -181,7 +248,6 @@ async def _serving(
                     stop=stop,
                 )
                 await nursery.start(serve, attrs.evolve(metrics, sources=duplicate(metrics.sources)))
-            notify_started()
             yield
             await stop_listeners(listeners)
 
@@ -201,7 +267,7 @@ async def _decide(
     meta: MetaProperties | None,
 ) -> Format:
     """Runs rounds until there is a decision. `meta` is the identity of a directory that was formatted by hand."""
-    pause_s, warn_at = _FIRST_PAUSE_S, trio.current_time() + _WARN_EVERY_S
+    pacing = _Pacing(config, service)
     while True:
         reports = await peers.ask_all(bootstrap.addresses, bootstrap.begin_round())
         decision = bootstrap.end_round(reports)
@@ -215,15 +281,27 @@ async def _decide(
             decision = await join_static_quorum(config, peers.security, own, reports) or decision
             if isinstance(decision, Format):
                 return decision
-        message = f"has no log yet, and is waiting: {decision.why}"
-        if trio.current_time() >= warn_at:
-            warn_at = trio.current_time() + _WARN_EVERY_S
-            _log.warning(message, node=config.node_id)
-        elif decision.why != service.why:
-            _log.info(message, node=config.node_id)
-        service.why = decision.why
-        await trio.sleep(pause_s)
-        pause_s = min(_PAUSE_GROWTH * pause_s, _LONGEST_PAUSE_S)
+        await pacing.pause(decision)
+
+
+class _Pacing:
+    """Pauses between two rounds, and tells the log and `quorum status` why the controller waits."""
+
+    def __init__(self, config: ControllerConfig, service: WaitingService) -> None:
+        self._node_id, self._service = config.node_id, service
+        self._pause_s, self._warn_at = _FIRST_PAUSE_S, trio.current_time() + _WARN_EVERY_S
+
+    async def pause(self, wait: Wait) -> None:
+        why = str(wait)
+        message = f"has no log yet, and is waiting: {why}"
+        if trio.current_time() >= self._warn_at:
+            self._warn_at = trio.current_time() + _WARN_EVERY_S
+            _log.warning(message, node=self._node_id)
+        elif why != self._service.why:
+            _log.info(message, node=self._node_id)
+        self._service.why = why
+        await trio.sleep(self._pause_s)
+        self._pause_s = min(_PAUSE_GROWTH * self._pause_s, _LONGEST_PAUSE_S)
 
 
 def _explain_unused_directory(meta: MetaProperties) -> None:
@@ -242,7 +320,7 @@ def _log_decision(config: ControllerConfig, own: Report, decision: Format) -> No
     )
     if decision.creates_quorum:
         if config.bootstrap_voters:  # otherwise `storage format` has chosen the levels, and said this
-            log = log.bind(brokers=f"Kafka {release_name(config.first_metadata_version)} or newer")
+            log = log.bind(brokers=f"Kafka {release_name(own.metadata_version)} or newer")
         log.info("bootstrapped a new quorum, because all listed voters are empty")
     elif decision.initial_voters:
         log.info("joins the new quorum as an initial voter")

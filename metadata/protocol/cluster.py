@@ -84,6 +84,8 @@ class ApiVersionsResponse:
     """Whether the responding voter has a new disk, and votes only after it has caught up with a leader."""
     quorum_epoch: int = own_tag(10_010, "int32", default=-1)
     """The latest quorum epoch that the responding replica knows."""
+    waiting_node_id: int = own_tag(10_020, "int32", default=-1)
+    """The id of a controller that waits to create or join a quorum. It has no `replica_id` yet."""
 
     @property
     def is_from_kafka_controller(self) -> bool:

@@ -22,12 +22,13 @@ voter, which votes only after it has caught up with a leader (`safeguards.static
 import random
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
 
 from quorate.metadata.ids import NodeId, is_quorum_of, random_uuid, uuid_to_text
 from quorate.network.addresses import Address
+from quorate.raft.bootstrap.remedies import SAME_RELEASE, correct_and_restart, format_again
 from quorate.raft.bootstrap.reports import (
     CLUSTER_ID_KEY,
     STATIC_VOTERS_KEY,
@@ -37,11 +38,17 @@ from quorate.raft.bootstrap.reports import (
     State,
 )
 from quorate.raft.bootstrap.rules import majority_quorum, why_not_create
+from quorate.raft.log.errors import new_cluster_advice
 from quorate.raft.log.initial_voters import InitialVoter
 
 Answers = Mapping[Address, Report | str]
 """The report from each address, or the reason why there is none. A missing address has not responded either."""
 _SAME_ID: Final = "is another process with this controller's node.id"
+_ASK_CREATOR: Final = "wait a moment, and if no quorum appears, read the log of that controller"
+_REACH_ALL: Final = (
+    "make each of these addresses respond, or remove a bootstrap server that does not exist from "
+    "controller.quorum.bootstrap.servers, and restart this controller"
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -58,6 +65,16 @@ class Wait:
     """The decision to wait for another bootstrap round."""
 
     why: str
+    remedy: str = ""
+    """What lets a cluster start that has never run. It is empty if `why` has the advice, or if a quorum exists."""
+
+    def __str__(self) -> str:
+        return f"{self.why}. What to do: {new_cluster_advice(self.remedy)}" if self.remedy else self.why
+
+
+class _Objection(NamedTuple):
+    why: str
+    remedy: str = ""
 
 
 @attrs.frozen(kw_only=True)
@@ -87,14 +104,17 @@ class Bootstrap:
         *,
         has_static_list: bool = False,
         default_id: str | None = None,
+        is_formatted: bool = False,
     ) -> None:
         """`own` is EMPTY or a VETO. `servers` are further addresses at which a controller may be running.
         `has_static_list`: the listed voters are those of controller.quorum.voters.
         A new quorum gets the cluster id that `own` requires, or else `default_id`, or else a random one.
+        `is_formatted`: `storage format` has stored the cluster id and the levels, so a restart does not change them.
         """
         self._has_static_list = has_static_list
         self._voters_key = STATIC_VOTERS_KEY if has_static_list else VOTERS_KEY
         self._default_id = default_id
+        self._is_formatted = is_formatted
         self._own = own
         self._rng = rng
         self._listed = {voter.address: voter.id for voter in own.listed_voters}
@@ -203,18 +223,27 @@ class Bootstrap:
                 empty.setdefault(voter_id, answer.directory_id)
         objections = list(self._objections(reports))
         if objections and self._has_static_list:  # a voter that is down may be the one with the log
-            objections += [f"controller {voter}: {why.rstrip('.')}" for voter, why in failures.items()]
+            objections += [
+                _Objection(f"controller {voter}: {why.rstrip('.')}") for voter, why in failures.items()
+            ]
         why = why_not_create(
             node_id,
             self._listed.values(),
             empty=empty,
             failures=failures,
-            objections=objections,
+            objections=[objection.why for objection in objections],
             noun="controller",
         )
-        why = why or "; ".join(self._unresponsive_addresses(answers))
+        if why and objections:
+            remedies = dict.fromkeys(objection.remedy for objection in objections if objection.remedy)
+            return Wait(why, ". Also ".join(remedies))
         if why:
-            return Wait(why)
+            start_all = (
+                f"start every listed voter, or correct its address in {self._voters_key} on all controllers"
+            )
+            return Wait(why, _ASK_CREATOR if empty.keys() >= set(self._listed.values()) else start_all)
+        if why := "; ".join(self._unresponsive_addresses(answers)):
+            return Wait(why, _REACH_ALL)
         voters = tuple(voter.with_directory(empty[voter.id]) for voter in self._own.listed_voters)
         if voters != previous:
             self._unconfirmed = voters
@@ -235,50 +264,66 @@ class Bootstrap:
             if address in self._listed:
                 yield self._cannot_reach_itself(address, answer)
             else:
-                yield (
-                    f"the bootstrap server {address} might have a log ({answer}): start it, or, if the cluster "
-                    "is new, remove it from controller.quorum.bootstrap.servers"
-                )
+                yield f"the bootstrap server {address} might have a log ({answer})"
 
     def _is_expected(self, address: Address, report: Report) -> bool:
         return self._listed.get(address, report.node_id) == report.node_id
 
-    def _objections(self, reports: Mapping[Address, Report]) -> Iterator[str]:
+    def _objections(self, reports: Mapping[Address, Report]) -> Iterator[_Objection]:
+        previous_why = None
         if self._own.state is not State.EMPTY:
-            yield f"this controller {self._own.reason}"
+            previous_why = self._own.reason
+            yield _Objection(f"this controller {previous_why}")
         for address in self.addresses:
             report = reports.get(address)
             if report is not None and (objection := self._objection(address, report)):
                 who = "the server" if report.node_id < 0 else f"controller {report.node_id}"
-                yield f"{who} at {address} {objection}"
+                is_repeated = report.state is State.VETO and objection.why == previous_why
+                why = "waits for the same reason" if is_repeated else objection.why
+                previous_why = objection.why
+                yield _Objection(f"{who} at {address} {why}", objection.remedy)
 
-    def _objection(self, address: Address, report: Report) -> str | None:
+    def _objection(self, address: Address, report: Report) -> _Objection | None:
         """Returns why this peer's report forbids creating a quorum, or None if it does not."""
         own = self._own
         if report.state is State.KAFKA:
-            return "is an Apache Kafka node (a static voter waits for a leader; otherwise see docs/mixed-quorum.md)"
+            return _Objection(
+                "is an Apache Kafka node (a static voter waits for a leader; otherwise see docs/mixed-quorum.md)"
+            )
         if report.state is State.VETO and report != own:
-            is_shared = own.state is State.VETO and report.reason == own.reason
-            return "waits for the same reason" if is_shared else report.reason or "is not empty"
+            return _Objection(report.reason or "is not empty")  # the reason includes its remedy
+        same_list = correct_and_restart(f"give them the same, correct {self._voters_key}")
         if not self._is_expected(address, report):
-            return f"is listed as controller {self._listed[address]} in {self._voters_key}"
+            return _Objection(
+                f"is listed as controller {self._listed[address]} in {self._voters_key}", same_list
+            )
         if report.state is State.IN_QUORUM:
-            return (
-                f"has a log of cluster {report.quorum_name}, but this controller requires {own.quorum_name}"
+            return _Objection(
+                f"has a log of cluster {report.quorum_name}, but this controller requires {own.quorum_name}: "
+                "to join that cluster, give this controller its id and an empty directory. Otherwise remove that "
+                "address from this controller's configuration"
             )
         if report.node_id == own.node_id and report.directory_id != own.directory_id:
-            return _SAME_ID
+            return _Objection(_SAME_ID, self._correct("give each of them its own node.id"))
         if report.listed_voters != own.listed_voters:
-            return _difference(self._voters_key, _joined(report.listed_voters), _joined(own.listed_voters))
+            why = _difference(self._voters_key, _joined(report.listed_voters), _joined(own.listed_voters))
+            return _Objection(why, same_list)
         if report.quorum_name != own.quorum_name and own.state is State.EMPTY:
             key = "--cluster-id" if self._has_static_list else CLUSTER_ID_KEY
-            return _difference(key, report.quorum_name, own.quorum_name)
+            why = _difference(key, report.quorum_name, own.quorum_name)
+            return _Objection(why, self._correct(f"choose one value of {key} for all of them"))
         if report.metadata_version not in (0, own.metadata_version) and own.state is State.EMPTY:
-            return (
-                f"would start at metadata.version {report.metadata_version}, but this controller at "
-                f"{own.metadata_version}: give them the same quorate.bootstrap.release.version"
-            )
+            why = level_difference(report.metadata_version, own.metadata_version)
+            return _Objection(why, self._correct(SAME_RELEASE))
         return None
+
+    def _correct(self, correction: str) -> str:
+        """Returns the steps for a setting that a format stores in the directory."""
+        return format_again(correction) if self._is_formatted else correct_and_restart(correction)
+
+
+def level_difference(peer_level: int, own_level: int) -> str:
+    return f"would start at metadata.version {peer_level}, but this controller at {own_level}"
 
 
 def _joined(voters: Sequence[ListedVoter]) -> str:

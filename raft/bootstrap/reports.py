@@ -90,18 +90,23 @@ class Report:
     reason: str = ""
     """The reason for a veto, as a phrase that follows the controller's name."""
     metadata_version: int = 0
-    """The level that a waiting controller would give a new cluster."""
+    """The level that the controller would give a new cluster, or 0 if that is unknown."""
+    begun_quorum: str = ""
+    """The name of its quorum, if that has had a leader. It is taken from the ApiVersions response of the peer."""
     is_static_voter: bool = False
     """Whether the reason for its veto is that it belongs to a quorum with static voters."""
 
 
-def running_report(meta: MetaProperties, history: VoterHistory, listener: str) -> Report:
-    """Returns the report of a controller that has opened its log."""
+def running_report(
+    meta: MetaProperties, history: VoterHistory, listener: str, first_level: int = 0
+) -> Report:
+    """Returns the report of a controller that has opened its log. `first_level` is the level of its format."""
     report = Report(
         state=State.IN_QUORUM,
         node_id=meta.node_id,
         directory_id=meta.directory_id,
         quorum_name=quorum_name(meta.cluster_id, meta.recovery_id),
+        metadata_version=first_level,
     )
     if history.is_static:
         reason = (

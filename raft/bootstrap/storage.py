@@ -36,6 +36,7 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.records.declare import DataRecord
 from quorate.raft.bootstrap.machine import Format
+from quorate.raft.bootstrap.remedies import format_again
 from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, ListedVoter, Report, State
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log import layout
@@ -60,6 +61,9 @@ from quorate.raft.log.quorum_state_file import QuorumStateFile
 
 _RECOVERY_MARKERS: Final = (layout.SUCCESSOR, layout.JOINS, layout.REFUSED_LOGS, layout.STAGED_META)
 _KAFKA_LOG: Final = "__cluster_metadata-0"
+_FORMAT_TO_CREATE: Final = format_again(
+    "remove any cluster.id from their configurations", "without --no-initial-controllers"
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -108,7 +112,8 @@ class BootstrapDirectory:
             return self._report(meta.directory_id, meta.cluster_id, self._veto())
         if meta.static_voters != tuple(voter.id for voter in self.voters):
             return None  # the start refuses a changed list
-        veto = "was not formatted for a new quorum, so it only joins an existing one"
+        advice = new_cluster_advice(_FORMAT_TO_CREATE)
+        veto = f"was not formatted for a new quorum, so it only joins an existing one: {advice}"
         return self._report(meta.directory_id, meta.cluster_id, self._veto() or veto)
 
     def _report(self, directory_id: uuid.UUID, quorum_name: str, veto: str) -> Report:
@@ -219,15 +224,14 @@ class BootstrapDirectory:
     def _veto(self) -> str:
         """Returns why this controller may only join an existing quorum, or "" if nothing forbids a new one."""
         if marker := self._recovery_marker():
-            return (
-                f"has {marker} of an earlier quorum in its directory, so it only joins an existing quorum "
-                "(see docs/recovery.md)"
-            )
+            advice = new_cluster_advice(f"move {marker} out of that directory, and restart the controller")
+            return f"has {marker} of an earlier quorum in its directory, so it only joins an existing quorum: {advice}"
         if self.existing_cluster_id and not self.new_cluster_id:
             remedy = (
-                "remove that key, and format an empty directory"
+                _FORMAT_TO_CREATE
                 if self.has_static_list
-                else f"set {CLUSTER_ID_KEY} (in a container, BOOTSTRAP_QUORUM=true)"
+                else f"set {CLUSTER_ID_KEY}={self.existing_cluster_id} (in a container, BOOTSTRAP_QUORUM=true) on "
+                "all listed voters, and restart them"
             )
             advice = new_cluster_advice(remedy)
             return f"has cluster.id={self.existing_cluster_id}, so it only joins that cluster: {advice}"

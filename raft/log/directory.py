@@ -26,7 +26,6 @@ from quorate.metadata.ids import (
     Endpoint,
     NodeId,
     random_uuid,
-    uuid_to_text,
 )
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord

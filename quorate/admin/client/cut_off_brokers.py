@@ -49,7 +49,11 @@ async def diagnosed_view(session: Session) -> QuorumView:
     else:
         if view.leader_id is not None or view.is_ensemble:
             return view
-        asked = {node.address for node in view.replicas if node.role == "asked" and node.error is None}
+        asked = {
+            node.address
+            for node in view.replicas
+            if node.role == "asked" and node.error is None and not node.is_waiting
+        }
         brokers = await _brokers(session, [server for server in session.servers if str(server) in asked])
     return attrs.evolve(view, cut_off=await _diagnose(session, view, brokers)) if brokers else view
 

@@ -35,7 +35,8 @@ class Remedies:
 
 
 FOR_KRAFT_NODES: Final = Remedies(
-    copied_directory="format its directory again",
+    copied_directory="format its directory again: run `quorate storage set-aside`, and then "
+    "`quorate storage format --no-initial-controllers`",
     newer_history="The other controllers were formatted or restored again. If that was intended: stop this node, run "
     "`quorate storage set-aside`, and format it with --no-initial-controllers",
     newer_recovery="stop this node, run `quorate storage join`, and start it",
@@ -43,7 +44,7 @@ FOR_KRAFT_NODES: Final = Remedies(
     "or formatted again without this directory. Do not delete it: it may have the last copy of acknowledged changes "
     "(docs/recovery.md)",
     replaced_voters="If all controllers were replaced while this node was down, or formatted again: run "
-    "`quorate storage set-aside` and `quorate storage format` for it",
+    "`quorate storage set-aside` and `quorate storage format --no-initial-controllers` for it",
     replaced_peer="Or was its directory formatted again (`quorate quorum replace-controller`)?",
     wrong_address="is this address, or that node's advertised.listeners, a mistake?",
 )

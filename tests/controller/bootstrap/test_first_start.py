@@ -11,7 +11,7 @@ from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
-from quorate.metadata.records.features import format_records
+from quorate.metadata.records.features import NEW_CLUSTER_METADATA_VERSION, format_records
 from quorate.raft.bootstrap.machine import Bootstrap
 from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
@@ -47,7 +47,7 @@ def format_without_voters(cluster, node_id):
         listener="CONTROLLER",
         is_controller=True,
         quorum=Quorum.NONE,
-        first_records=format_records(),
+        first_records=format_records(NEW_CLUSTER_METADATA_VERSION),
     )
     format_directory(plan, random.Random(node_id))
 

@@ -72,7 +72,7 @@ def test_no_other_controller_creates_it(node_id):
         ({C: member(7)}, "is listed as controller 3"),
         ({C: empty(3, listed_voters=VOTERS[1:])}, "quorate.bootstrap.voters='2@b:9093,3@c:9093'"),
         ({C: empty(3, quorum_name="other")}, "quorate.bootstrap.cluster.id='other'"),
-        ({C: empty(3, metadata_version=21)}, "the same quorate.bootstrap.release.version"),
+        ({C: empty(3, metadata_version=21)}, "would start at metadata.version 21"),
         ({A: empty(1, directory_id=WIPED)}, "another process with this controller's node.id"),
         ({SERVICE: Report(state=State.KAFKA)}, "Apache Kafka"),
         (

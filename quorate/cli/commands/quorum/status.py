@@ -73,9 +73,10 @@ def _table(view: QuorumView) -> Table:
 
 def _row(view: QuorumView, replica: Replica) -> tuple[object, ...]:
     is_unreachable = replica.role == "voter" and replica.id in view.unreachable_voters
+    role = "waiting" if replica.is_waiting and replica.role != "voter" else replica.role
     return (
         replica.id,
-        "leader" if replica.leads else DISPLAY_NAMES.get(replica.role, replica.role),
+        "leader" if replica.leads else DISPLAY_NAMES.get(role, role),
         NodeState.UNREACHABLE if is_unreachable else DISPLAY_NAMES.get(replica.state, replica.state),
         replica.address,
         replica.log_end_offset,

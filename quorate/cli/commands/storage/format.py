@@ -24,6 +24,12 @@ from quorate.cli.terminal.make_command import offline_command
 from quorate.cli.terminal.node_files import load_either
 from quorate.cli.terminal.options import ConfigArgument
 from quorate.cli.terminal.output import Printer, warn
+from quorate.controller.bootstrap.release import (
+    FORMAT_WITH_RELEASE,
+    formatted_level,
+    initial_voter_check,
+    release_conflict,
+)
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
 from quorate.controller.mixed.scram_restriction import check_voter_authentication
@@ -48,6 +54,7 @@ from quorate.metadata.records.features import (
     release_name,
 )
 from quorate.raft.log.directory import FormatPlan, Formatted, Quorum, format_directory
+from quorate.raft.log.errors import new_cluster_advice
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.server.config.node import NodeConfig
 
@@ -162,9 +169,22 @@ def format_storage(
         warn_about_voters(plan.initial, node)
     elif no_initial_controllers and formatted.meta.may_create_quorum:
         raise _formatted_to_create(plan)
-    levels = {METADATA_VERSION: metadata_version, **dict(others)}
-    text = _formatted_text(node, plan, levels, already=formatted.already)
+    _warn_of_other_release(printer, node, formatted)
+    text = _formatted_text(node, plan, {METADATA_VERSION: metadata_version, **dict(others)}, formatted)
     printer.show(_document(node, plan, formatted, metadata_version), text)
+
+
+def _warn_of_other_release(printer: Printer, node: NodeConfig, formatted: Formatted) -> None:
+    """Warns if the controller would wait because of its release. That is no error, because its quorum may exist."""
+    if not isinstance(node, ControllerConfig) or node.bootstrap_release is None:
+        return
+    if formatted.meta.may_create_quorum:
+        conflict = release_conflict(node, formatted_level(node))
+    else:
+        conflict = check.conflict if (check := initial_voter_check(node)) else None
+    if conflict:
+        advice = new_cluster_advice(FORMAT_WITH_RELEASE)
+        printer.warn([f"controller {node.node_id} {conflict}, so it creates no quorum: {advice}"])
 
 
 def _document(
@@ -239,10 +259,16 @@ def _reject_quorum_options(*values: object) -> None:
         )
 
 
-def _formatted_text(node: NodeConfig, plan: FormatPlan, levels: dict[str, int], *, already: bool) -> str:
+def _formatted_text(node: NodeConfig, plan: FormatPlan, levels: dict[str, int], formatted: Formatted) -> str:
     subject = f"{node.metadata_log_dir} for {node.ROLE} {node.node_id}"
-    if already:
-        return f"{subject} is already formatted; nothing was changed."
+    if formatted.already:
+        lines = [f"{subject} is already formatted; nothing was changed."]
+        own_id = formatted.meta.directory_id
+        if any(voter.id == node.node_id and voter.directory_id != own_id for voter in plan.initial):
+            lines.append(
+                f"It keeps its directory id {uuid_to_text(own_id)}, although --initial-controllers has another."
+            )
+        return Lines.of(*lines)
     if not plan.is_controller:
         return f"Formatted {subject}."
     created = (
@@ -257,11 +283,16 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, levels: dict[str, int], 
         )
     if plan.static_voters:
         cause = "" if node.cluster_id is None else " The configuration has cluster.id."
+        for_new_cluster = (
+            "Only if the cluster has never run: remove cluster.id from the configuration, delete",
+            "everything in this directory, and format it again without --no-initial-controllers.",
+        )
         return Lines.of(
             f"Formatted {subject}, to replace a lost disk.{cause}",
             "It joins the static quorum or the dynamic one that the listed voters have.",
             "It votes only after it has caught up with a leader, so it cannot start a new cluster.",
             "If this voter's Kafka directory still exists, use `quorate storage take-over` instead.",
+            *(() if node.cluster_id is None else for_new_cluster),
         )
     if plan.quorum is Quorum.NONE:
         return f"Formatted {subject}. It gets its feature levels and users from the quorum that it joins."
