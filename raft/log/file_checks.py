@@ -5,7 +5,7 @@ next start would find nothing. So a node checks its files every second, and exit
 """
 
 import errno
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple, Self
@@ -68,8 +68,8 @@ class Fingerprint(NamedTuple):
         position = max(0, written - _PROBE_BYTES)
         return cls(file.identity(), written, read_fully(file, written - position, position))
 
-    def open(self, files: Files, path: Path, mode: Mode) -> File:
-        """Opens the file again.
+    def open(self, files: Files, path: Path, mode: Mode, may_differ: Callable[[File], bool]) -> File:
+        """Opens the file again. `may_differ` tells whether other last bytes in the same file are acceptable.
 
         Raises:
             FileLost: it was removed, replaced, truncated or overwritten. OSError: any other error.
@@ -81,7 +81,10 @@ class Fingerprint(NamedTuple):
                 raise FileLost(path, "removed") from error
             raise
         try:
-            self._compare(self.of(file, self.written), path)
+            actual = self.of(file, self.written)
+            self._compare(actual, path)
+            if actual.last_bytes != self.last_bytes and not may_differ(file):
+                raise FileLost(path, "overwritten")
         except BaseException:
             file.close()
             raise
@@ -92,8 +95,6 @@ class Fingerprint(NamedTuple):
             raise FileLost(path, "replaced")
         if len(actual.last_bytes) < len(self.last_bytes):
             raise FileLost(path, "truncated")
-        if actual.last_bytes != self.last_bytes:
-            raise FileLost(path, "overwritten")
 
 
 class TailProbe:

@@ -40,6 +40,7 @@ class Segment:
         "file",
         "first_time_ms",
         "is_damaged",
+        "is_needed",
         "is_open",
         "path",
         "size",
@@ -53,6 +54,8 @@ class Segment:
         """Whether `file` may be used."""
         self.is_damaged = False
         """Whether damage was found between its batches."""
+        self.is_needed = True
+        """Whether a start may need its records. That ends once the newest snapshot replaces all of them."""
         self.path = path
         self.base = base
         self.end_offset = base
@@ -83,7 +86,14 @@ class Segment:
     def _open_sealed(self, mode: Mode) -> File:
         if self._fingerprint is None:
             raise InvariantViolated(f"the segment {self.path.name} was closed before it was sealed")
-        return self._fingerprint.open(self._files, self.path, mode)
+        return self._fingerprint.open(self._files, self.path, mode, self._has_harmless_damage)
+
+    def _has_harmless_damage(self, file: File) -> bool:
+        """Tells a flipped bit near the end of an unneeded segment from intact batches of another log."""
+        if self.is_needed:
+            return False
+        entries = scan(file, self.base, self._positions[-1] if self._positions else 0, self.size)
+        return any(isinstance(entry, Stop) and entry.position < self.size for entry in entries)
 
     def check_file(self) -> None:
         """Checks that the path still names this segment. Raises: FileLost, StorageFailed."""

@@ -23,7 +23,7 @@ import attrs
 
 from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.files import Files, failing_storage, storage_failed, write_fully
-from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.raft.core.damage import Damage, DamagedRecords, KnownDamage
 from quorate.raft.core.log_interface import (
@@ -570,7 +570,9 @@ class SegmentedLog:
         active, first = self._segments[-1], self._next_checked % len(self._segments)
         others = self._segments[first : first + _SEGMENTS_PER_CHECK]
         self._next_checked = first + len(others)
+        replaced_to = (self._history.newest_snapshot or LOG_START).offset
         for segment in dict.fromkeys((active, *others)):
+            segment.is_needed = segment is active or segment.end_offset > replaced_to
             segment.check_file()
         self._probe.check(active.path, active.file, active.size)
         # This is read first, because a worker thread may be replacing a damaged snapshot with one of another size.

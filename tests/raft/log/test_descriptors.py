@@ -3,7 +3,7 @@
 import random
 import shutil
 import threading
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 
 import pytest
@@ -169,3 +169,19 @@ def test_removing_many_large_files_holds_few_descriptors(tmp_path, monkeypatch):
         counts.append(len(threads))
 
     assert counts == [8, 8]
+
+
+@pytest.mark.parametrize(("snapshot_end", "is_lost"), [(2, True), (4, False)])
+def test_a_flipped_bit_at_a_closed_segments_end_stops_a_node_only_if_a_start_needs_it(
+    tmp_path, snapshot_end, is_lost
+):
+    path = tmp_path / segment_name(Offset(2))
+    with closing(opened(RealFiles(), tmp_path)) as log:
+        log.append(row(8), Offset(0))
+        log.flush()
+        write_snapshot(log, point(snapshot_end, 1))
+        content = path.read_bytes()
+        path.write_bytes(content[:-1] + bytes([content[-1] ^ 1]))
+
+        with pytest.raises(FileLost, match="was overwritten") if is_lost else nullcontext():
+            log.check_files()
