@@ -274,7 +274,13 @@ def assumes_the_default_of_a_silent_leader(monkeypatch):
 
 
 def mixes_the_reports_of_two_leaders(monkeypatch):
-    monkeypatch.setattr(stop_survey, "_has_same_leader", mock.AsyncMock(return_value=True))
+    ask_leader = stop_survey.ask_leader
+
+    async def ask_any_leader(session, timeout_ms):
+        response, report = await ask_leader(session, timeout_ms)
+        return response, attrs.evolve(report, leader_epoch=mock.ANY)
+
+    monkeypatch.setattr(stop_survey, "ask_leader", ask_any_leader)
 
 
 _FIRST_SEEDS = {
