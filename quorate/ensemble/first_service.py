@@ -34,9 +34,15 @@ def why_too_few_joined(
     majority = len(listed) // 2 + 1
     if len(listed) - len(missing) >= majority:
         return None
-    return (
+    why = (
         f"a restored or recovered ensemble needs {majority} of its {len(listed)} listed participants, "
-        f"and {not_joined}. Start the missing members without their old files. To serve with fewer members, remove "
-        "the missing members' server lines from zoo.cfg, and restart. With only its own line, a member serves at "
-        "once, and stores each write on a single disk"
+        f"and {not_joined}. Start the missing members without their old files. If they are lost, remove their "
+        "server lines from each running member's zoo.cfg, and restart the running members"
+    )
+    if len(voters) > 1:
+        return why  # a member refuses to start with only its own line once its log has other voters
+    return (
+        f"{why}. With only its own line, a member serves at once, and stores each write on a single disk. "
+        "Also set standaloneEnabled=false in that case, or old members that return cannot find it, and serve the "
+        "old tree"
     )

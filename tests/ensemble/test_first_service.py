@@ -44,6 +44,13 @@ def test_a_successor_needs_a_majority_and_a_first_start_needs_everybody(
     assert (why_too_few_joined(frozenset(listed), joined, is_successor=False) is None) == first_start_serves
 
 
+@pytest.mark.parametrize(("joined", "can_serve_alone"), [([1], True), ([1, 2], False)])
+def test_only_a_sole_voter_is_told_how_to_serve_alone_with_its_quorum_port_open(joined, can_serve_alone):
+    why = why_too_few_joined(frozenset(range(1, 6)), joined, is_successor=True)
+
+    assert ("only its own line" in why, "standaloneEnabled=false" in why) == (can_serve_alone,) * 2
+
+
 def test_the_timeouts_of_old_sessions_begin_when_the_ensemble_serves():
     def run_until(end_ms):
         while host.time_ms < end_ms:
@@ -127,3 +134,24 @@ async def test_a_waiting_member_serves_at_once_after_a_restart_with_only_its_own
         await m.start_all({**m.lines([1]), "standaloneEnabled": standalone}, 1)
 
         await (await m.client(1)).do(kazoo.Exists("/old", None), create("/new"))
+
+
+@pytest.mark.slow
+async def test_two_of_five_members_still_wait_after_a_restart_and_serve_without_the_lost_lines(tmp_path):
+    def is_explained():
+        reasons = [running.member.why_too_few_joined or "" for running in m.running.values()]
+        return any("members 3, 4, 5 have not joined" in why for why in reasons)
+
+    async with members(tmp_path) as m:
+        await create_successor(m, "recover", {})
+        for _ in range(2):
+            for member in (1, 2):
+                m.start(member, m.lines([1, 2, 3, 4, 5]))
+            await until(lambda: is_explained() and len(m.running) == 2, every_s=0.02)
+            await until(lambda: 2 in m.running[2].member.voters.ids, every_s=0.02)
+            assert not any(running.member.is_serving for running in m.running.values())
+            await m.kill(1, 2)
+
+        await m.start_all(m.lines([1, 2]), 1, 2)
+
+        await (await m.client(2)).do(kazoo.Exists("/old", None), create("/new"))
