@@ -2,8 +2,8 @@
 so it depends on this report.
 
 The leader has two sources. It asks each voter for its settings and lockouts after an election, and whenever that voter
-registers after a restart. A voter also says in each BeginQuorumEpoch response whether it declines the leadership, but
-not why. If the two sources disagree, the voter's fitness is unknown until it has been asked again.
+reconnects or registers, as after a restart. A voter also says in each BeginQuorumEpoch response whether it declines the
+leadership, but not why. If the two sources disagree, the voter's fitness is unknown until it has been asked again.
 
 A voter that only prefers another one is fit, because it leads when that one is gone. Kafka voters and those of 0.10.0
 are never reported as fit or unknown, so that commands can treat them as an exception.

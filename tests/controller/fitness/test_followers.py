@@ -90,6 +90,26 @@ def test_a_restarted_voter_is_unknown_until_its_new_process_replies():
     assert leader.reported()[3] == FIT
 
 
+def test_a_restarted_voter_is_unknown_from_its_first_fetch_although_it_has_not_registered():
+    leader = leader_with(Voter(3).reply())
+    open_connections = {"old", "second"}
+
+    def fetch_on(connection):
+        leader.mixed.peers.on_fetch_connection(3, lambda: connection in open_connections)
+
+    for connection in ("old", "second", "old"):
+        fetch_on(connection)
+    assert (leader.ask({}), leader.reported()[3]) == (set(), FIT)
+
+    open_connections = {"new"}
+    fetch_on("new")
+    assert leader.reported()[3] == UNKNOWN
+
+    assert leader.ask({3: Voter(3).reply()}) == {3}
+    fetch_on("new")
+    assert (leader.ask({}), leader.reported()[3]) == (set(), FIT)
+
+
 def test_a_voter_that_begins_to_decline_is_asked_again_after_a_pause():
     leader = leader_with(Voter(3).reply(), is_willing=False)
     replies = {3: Voter(3).reply()._replace(is_yielding=True)}
