@@ -16,7 +16,6 @@ from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text import broker_state
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.guardrails import PREFIX
 from quorate.metadata.protocol.topics import (
     CreatableReplicaAssignment,
     CreatableTopic,
@@ -63,10 +62,9 @@ def _topic_on(broker: int) -> CreatableTopic:
 
 def _status(result: CreatableTopicResult) -> BrokerStatus:
     """Interprets the messages that Kafka and Quorate share. Any other error, such as a missing ACL, proves nothing."""
-    if result.error_code is ErrorCode.none:
+    # Guardrails and policies are checked only after the brokers' states.
+    if result.error_code in (ErrorCode.none, ErrorCode.policy_violation):
         return BrokerStatus.RUNNING
-    if PREFIX in (result.error_message or ""):
-        return BrokerStatus.RUNNING  # guardrails are checked after the brokers' states
     if result.error_code is ErrorCode.invalid_replica_assignment:
         message = result.error_message or ""
         if "no such broker is registered" in message:

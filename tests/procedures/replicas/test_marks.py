@@ -5,6 +5,9 @@ from collections import Counter
 
 import pytest
 
+from quorate.admin.client.brokers import read_brokers
+from quorate.controller.handlers.policy_checks import Policies
+from quorate.controller.policies import PolicyViolation
 from quorate.metadata import system
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.command_errors import Refused
@@ -15,7 +18,7 @@ from quorate.procedures.replicas.demotion_file import DemotionFile
 from quorate.procedures.replicas.goals import Drain, Factor, Rebalance
 from quorate.procedures.replicas.plan import plan_drain, plan_factor, plan_onto, plan_rebalance
 from quorate.procedures.replicas.reading import read_cluster
-from quorate.procedures.replicas.unlisted import BrokerStatus
+from quorate.procedures.replicas.unlisted import BrokerStatus, read_unlisted
 from tests.controller.cluster_state import ClusterState
 from tests.procedures.replicas.rig import Killed, LaggingCluster
 
@@ -75,6 +78,20 @@ async def test_a_mark_does_not_hide_the_status_of_an_unlisted_broker(cluster):
     cluster.unlisted = (1, 2)
 
     assert (await read_cluster(cluster)).unlisted == {1: BrokerStatus.FENCED, 2: BrokerStatus.RUNNING}
+
+
+async def test_a_create_topic_policy_does_not_hide_the_status_of_an_unlisted_broker(cluster):
+    class NoNewTopics:
+        def validate(self, request):
+            raise PolicyViolation("No new topics.")
+
+    cluster.state.policies = Policies(create_topic=NoNewTopics())
+    cluster.state.set_broker(1, fenced=True)
+    cluster.unlisted = (1, 2)
+
+    statuses = await read_unlisted(cluster, await read_brokers(cluster), [1, 2])
+
+    assert statuses == {1: BrokerStatus.FENCED, 2: BrokerStatus.RUNNING}
 
 
 async def test_a_move_stops_when_its_target_is_marked(cluster):
