@@ -81,6 +81,8 @@ class MutualTls(Cluster):
         settings = super().settings(node) | self._stores(node.kind.role)
         settings["listener.security.protocol.map"] = "CONTROLLER:SSL,INTERNAL:SSL,PLAINTEXT:PLAINTEXT"
         settings["ssl.client.auth"] = "required"
+        if node.kind is Kind.LIGHTWEIGHT:  # the rig reaches it with the controllers' credentials
+            settings["listener.security.protocol.map"] = "CONTROLLER:SSL,PLAINTEXT:SSL"
         if node.kind is Kind.BROKER:
             internal = f",INTERNAL://{LOOPBACK}:{self.new_port()}"
             settings |= {key: settings[key] + internal for key in settings if key.endswith("listeners")}
@@ -88,7 +90,7 @@ class MutualTls(Cluster):
         return settings
 
     def credentials_at(self, node):
-        return credentials_from(self._tls) if node.kind.role == "controller" else None
+        return credentials_from(self._tls) if node.kind is not Kind.BROKER else None
 
     async def replace(self, files):
         """Replaces stores, and waits for the controllers' log line that the manual names."""
@@ -101,7 +103,8 @@ class MutualTls(Cluster):
         await self.until(lambda: reloads() == expected, "the controllers reload their stores")
 
     async def operator(self):
-        sides = ("--command-config", self._tls, "--broker-command-config", self._plaintext)
+        for_brokers = self._plaintext if self.brokers else self._tls
+        sides = ("--command-config", self._tls, "--broker-command-config", for_brokers)
         await self.quorate("profiles", "create", "tls", "--bootstrap", self.bootstrap_controllers, *sides)
         return Operator(self, profile="tls")
 
@@ -179,7 +182,7 @@ async def join(cluster, leader, ids, port):
             broker_id=id,
             cluster_id=cluster.cluster_id,
             incarnation_id=uuid.uuid4(),
-            listeners=(brokers.Listener(name="PLAINTEXT", host=LOOPBACK, port=port, security_protocol=0),),
+            listeners=(brokers.Listener(name="PLAINTEXT", host=LOOPBACK, port=port, security_protocol=1),),
             features=supported_features(is_kafka_3=False),
             log_dirs=(uuid.uuid4(),),
         )
