@@ -218,7 +218,7 @@ async def test_health_names_a_thousand_brokers_whose_ca_was_removed_too_early(tm
                 ran if "The truststore of controllers 1, 2, 3 lacks" in " ".join(ran.output.split()) else None
             )
 
-        ran = await cluster.until(health, "health names all voters", 120)
+        ran = await cluster.until(health, "health names all voters")
         assert ran.code == 10
         assert "1009 and 990 more, whose new connections would be rejected" in " ".join(ran.output.split())
         print(ran.output)  # noqa: T201
