@@ -24,7 +24,7 @@ from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.findings import HealthProblem
 from quorate.controller.wording import listed
 from quorate.metadata.errors import RequestRejected
-from quorate.metadata.ids import Endpoint, ReplicaKey, is_quorum_of
+from quorate.metadata.ids import FIRST_OFFSET, Endpoint, ReplicaKey, is_quorum_of
 from quorate.metadata.protocol import raft as wire
 from quorate.network.call import Call
 from quorate.network.connection import CallFailed, ConnectFailed, Connection
@@ -86,6 +86,8 @@ class SecondQuorumCalls:
             return False  # the operator has chosen this log, and its predecessor may still be running
         if isinstance(request, VoteRequest) and len(node.voters.last) > 1:
             return False  # a leftover voter without a majority is no reason to doubt a whole quorum
+        if isinstance(request, VoteRequest) and request.last.offset == FIRST_OFFSET:
+            return False  # a candidate without records was formatted by mistake, and has had no quorum
         if request.voter.id != node.id or request.voter.matches(node.config.replica):
             return False
         return not any(voters.contains(request.voter) for _, voters in node.voters.sets)
@@ -97,8 +99,9 @@ class SecondQuorumCalls:
             f"controller {listed(caller_ids)} of another, in which controller {own_id} votes with another directory. "
             "Neither quorum gets the other's changes. If this controller was formatted again after it had lost its "
             "disk, stop it, run `quorate storage set-aside`, list all voters in its configuration, format it with "
-            "--no-initial-controllers, and start it. That gives up the changes that it has accepted since. If this "
-            "quorum is the one to keep, stop the other controllers instead (docs/recovery-reference.md)."
+            "--no-initial-controllers, start it, and let it replace its lost disk (docs/recovery.md). That gives up "
+            "the changes that it has accepted since. If this quorum has the cluster's data, keep its directory, and "
+            "stop the other controllers instead (docs/recovery-reference.md)."
         )
 
 

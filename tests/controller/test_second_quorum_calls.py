@@ -11,7 +11,7 @@ from quorate.controller.engine.rejected_brokers import FORGET_AFTER_MS, MAX_REJE
 from quorate.controller.second_quorum_calls import SecondQuorumCalls
 from quorate.controller.server import ControllerServer
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import ReplicaKey
+from quorate.metadata.ids import LOG_START, ReplicaKey
 from quorate.metadata.protocol import raft as wire
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.messages import BeginQuorumEpochRequest, VoteRequest
@@ -102,6 +102,15 @@ def test_without_an_authorizer_every_caller_is_reported():
 
     controller.send(BEGIN, principal="User:ANONYMOUS")
 
+    assert not controller.is_healthy()
+
+
+def test_a_new_controller_with_a_wrong_list_of_initial_voters_is_no_second_quorum():
+    controller = Controller()
+
+    controller.send(attrs.evolve(VOTE, last=LOG_START))
+    assert controller.is_healthy()
+    controller.send(VOTE)
     assert not controller.is_healthy()
 
 
