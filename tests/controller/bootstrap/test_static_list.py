@@ -107,10 +107,13 @@ def test_a_plain_format_beside_a_directory_that_was_taken_over_replaces_a_lost_d
     assert not read_meta(RealFiles(), tmp_path / "metadata").may_create_quorum
 
 
-def test_a_format_to_join_does_not_accept_a_directory_that_may_create_a_quorum(tmp_path):
-    format_with(tmp_path, {}).checked()
+@pytest.mark.parametrize(("first_options", "warns"), [((), True), (("-N",), False)])
+def test_a_format_to_join_warns_of_a_directory_that_may_create_a_quorum(tmp_path, first_options, warns):
+    format_with(tmp_path, {}, *first_options).checked()
 
-    assert "may create a new quorum" in format_with(tmp_path, {}, "-N").checked(1).err
+    ran = format_with(tmp_path, {}, "-N").checked()
+
+    assert ("add cluster.id to the configuration" in " ".join(ran.err.split())) == warns
 
 
 async def test_a_single_voter_that_got_a_cluster_id_after_its_format_says_why_it_does_not_lead(tmp_path):

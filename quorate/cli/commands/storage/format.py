@@ -1,7 +1,7 @@
 """`quorate storage format`: formats a node's metadata directory; the options are those of kafka-storage."""
 
 import random
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -111,6 +111,11 @@ KafkaBrokerOption = Annotated[
     ),
 ]
 
+_MAY_STILL_CREATE: Final = (
+    "this directory may create a new quorum, because it was formatted without --no-initial-controllers and has "
+    "not joined one yet. To prevent that, add cluster.id to the configuration, and restart the controller if it runs"
+)
+
 
 @offline_command
 def format_storage(
@@ -168,7 +173,7 @@ def format_storage(
     if not formatted.already:
         warn_about_voters(plan.initial, node)
     elif no_initial_controllers and formatted.meta.may_create_quorum:
-        raise _formatted_to_create(plan)
+        printer.warn([_MAY_STILL_CREATE])
     _warn_of_other_release(printer, node, formatted)
     text = _formatted_text(node, plan, {METADATA_VERSION: metadata_version, **dict(others)}, formatted)
     printer.show(_document(node, plan, formatted, metadata_version), text)
@@ -209,15 +214,6 @@ def _may_be_new_cluster(node: NodeConfig) -> bool:
     """Tells whether static voters are listed, and no cluster.id or take-over shows that their quorum exists."""
     return (
         bool(_static_voters(node)) and node.cluster_id is None and not any(map(is_taken_over, log_dirs(node)))
-    )
-
-
-def _formatted_to_create(plan: FormatPlan) -> Refused:
-    return Refused(
-        "This directory is already formatted, and may create a new quorum.",
-        where=str(plan.directory),
-        why="it was formatted without --no-initial-controllers, and has not joined a quorum yet",
-        remedy="stop the controller, run `quorate storage set-aside`, and repeat this command",
     )
 
 
