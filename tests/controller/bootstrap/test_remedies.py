@@ -21,6 +21,7 @@ FIRST = "if the cluster has run before, start its voters on their data, or recov
 REFORMAT = "delete everything in their metadata directories, format them again"
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 FORMATTED = {"quorate.bootstrap.voters": ""}
+QUICK_ELECTION = {"controller.quorum.fetch.timeout.ms": "2000"}
 
 
 def static(cluster, ids):
@@ -108,9 +109,17 @@ async def test_voters_compare_the_levels_of_their_directories(tmp_path, name):
         for text in ("would start at metadata.version 33, but this controller at 21", REFORMAT):
             await cluster.logged(2, text)
 
+        settings, options = way(cluster, name, (1, 2))
+        for node_id in (1, 2):
+            await cluster.stop(node_id)
+            cluster.wipe(node_id)
+            await format_node(cluster, node_id, settings | OLD, *options)
+        cluster.start(1, 2, settings=settings | OLD | QUICK_ELECTION)
+        assert await level_of(cluster, 1) == 21
+
 
 async def test_a_late_initial_voter_joins_the_quorum_whatever_release_it_names(tmp_path):
-    async with controllers(tmp_path, settings={"controller.quorum.fetch.timeout.ms": "2000"}) as cluster:
+    async with controllers(tmp_path, settings=QUICK_ELECTION) as cluster:
         settings, options = way(cluster, "initial", (1, 2, 3))
         for node_id in (1, 2, 3):
             await format_node(cluster, node_id, settings, *options)
