@@ -40,6 +40,7 @@ from quorate.raft.core.damage import Damage
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.core.voters import VoterHistory, VoterSet
 from quorate.raft.log.errors import (
+    AFTER_MOVING_AWAY,
     AlreadyFormatted,
     FormatRefused,
     HalfFormatted,
@@ -209,14 +210,11 @@ def _how_to_keep(plan: FormatPlan, stored: MetaProperties) -> str:
 
 
 def _how_to_replace(plan: FormatPlan) -> str:
-    """Returns advice on how to begin with an empty directory. The list's directory id may have voted already."""
+    """Returns advice on how to begin with an empty directory, for which the same options may be unsafe."""
     advice = "name an empty directory, or move this one away"
-    if not plan.initial:
+    if plan.quorum is Quorum.NONE and not plan.may_create_quorum:
         return advice
-    return (
-        f"{advice}.\nIf the cluster has run before, then format with --no-initial-controllers, because a directory id\n"
-        "must not be used twice. For a new cluster, generate new directory ids for --initial-controllers"
-    )
+    return f"{advice}.\n{AFTER_MOVING_AWAY}"
 
 
 def first_voters(plan: FormatPlan, rng: random.Random) -> tuple[uuid.UUID, VotersRecord | None]:

@@ -15,12 +15,18 @@ from quorate.raft.core.log_interface import StorageFailed
 
 REPLACE: str = (
     "this replica may have lost acknowledged data, so it must rejoin as a new one:\n"
-    "run `quorate storage set-aside`, which keeps the old files, and `quorate storage format`;\n"
+    "run `quorate storage set-aside`, which keeps the old files,\n"
+    "and `quorate storage format --no-initial-controllers`;\n"
     "then start the node, and if it was a voter run `quorate quorum replace-controller`;\n"
     "everything is then fetched from the quorum. If no majority of the voters is left, keep the directory:\n"
     "`quorate storage recover` reads what is intact in it (docs/recovery.md)"
 )
 """The remedy after data loss."""
+AFTER_MOVING_AWAY: str = (
+    "If its quorum still exists, then run `quorate storage format --no-initial-controllers` to join it.\n"
+    "For a new quorum with --initial-controllers, generate new directory ids, because an id must not be used twice"
+)
+"""The warning that follows advice to move a controller's directory away."""
 NOT_NEEDED: str = (
     "nothing is lost: the newest snapshot and the log after it are intact, and this release starts with them.\n"
     "Check the disk. The next start sets the damaged file aside, but a segment that also has later records stays\n"

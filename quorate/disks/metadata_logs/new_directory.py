@@ -21,9 +21,10 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.raft.log.errors import AlreadyFormatted
+from quorate.raft.log.errors import AFTER_MOVING_AWAY, AlreadyFormatted
 from quorate.raft.log.identity import DirectoryLock, MetaProperties, refuse_retired, staging_meta
 from quorate.raft.log.layout import (
+    BOOTSTRAP,
     STAGED_META,
     occupants,
 )
@@ -88,7 +89,8 @@ def is_unfinished(files: Files, directory: Path) -> bool:
 def check_is_empty(files: Files, target: Path) -> None:
     refuse_retired(target)
     if names := occupants(files.names(target)):
-        raise occupied(target, f"it holds {names[0]}")
+        is_controller = BOOTSTRAP in names and MYID not in names
+        raise occupied(target, f"it holds {names[0]}", is_controller=is_controller)
 
 
 def check_can_create(files: Files, target: Path) -> None:
@@ -96,10 +98,11 @@ def check_can_create(files: Files, target: Path) -> None:
         check_is_empty(files, target)
 
 
-def occupied(target: Path, why: str) -> AlreadyFormatted:
+def occupied(target: Path, why: str, *, is_controller: bool = False) -> AlreadyFormatted:
+    remedy = "name another directory, or move this one away"
     return AlreadyFormatted(
         "The directory is not empty",
         where=target,
         why=f"{why}; existing files are never overwritten",
-        remedy="name another directory, or move this one away",
+        remedy=f"{remedy}.\n{AFTER_MOVING_AWAY}" if is_controller else remedy,
     )

@@ -252,8 +252,9 @@ def test_recover_into_a_new_directory_leaves_the_source_in_place(disks, tmp_path
 
     assert done.aside is None
     assert describe_directory(one.path).meta.recovery_id is None
-    with pytest.raises(AlreadyFormatted, match="The directory is not empty"):
+    with pytest.raises(AlreadyFormatted, match="The directory is not empty") as raised:
         _recover(one, into=tmp_path / "new")
+    assert "generate new directory ids" in str(raised.value)
 
 
 def test_recover_refuses_to_rename_a_mount_point(disks, monkeypatch):

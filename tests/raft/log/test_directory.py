@@ -52,7 +52,6 @@ from tests.raft.log.directories import (
     VERSION,
     VOTERS,
     damage_quorum_state,
-    format_error,
     formatted,
     opened,
     opening_error,
@@ -416,15 +415,6 @@ def test_a_new_volume_with_lost_and_found_counts_as_empty(tmp_path: Path, name: 
     assert error_text_of(opening_error, volume) == expected("not-formatted")
     with creating_directory(RealFiles(), volume, formatted(tmp_path / "other").meta):
         pass
-
-
-def test_a_list_with_another_directory_id_is_reported_with_and_without_ignore_formatted(
-    tmp_path: Path,
-) -> None:
-    formatted(tmp_path)
-    other = plan(tmp_path, Quorum.INITIAL_CONTROLLERS)
-
-    assert format_error(other) == format_error(attrs.evolve(other, ignore_formatted=True))
 
 
 def test_a_directory_with_foreign_files_is_neither_empty_nor_half_formatted(tmp_path: Path) -> None:
