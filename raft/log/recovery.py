@@ -48,7 +48,7 @@ from quorate.raft.log.layout import (
     unpack_flushed_offset,
     unpack_high_watermark,
 )
-from quorate.raft.log.scan import ScannedBatch, next_intact, prefixes_from, scan
+from quorate.raft.log.scan import ScannedBatch, has_batch_at, next_intact, prefixes_from, scan
 from quorate.raft.log.segment import Segment
 from quorate.raft.log.snapshot_files import snapshot_refusal, stored_snapshots
 
@@ -364,10 +364,11 @@ class _Surveyor:
         if not self._segments and newest is not None:
             self._history.on_reset(newest.offset)
         if (
-            self._history.end_offset < self._flushed_to <= self._replayed_from
+            self._history.end_offset < self._flushed_to == self._replayed_from
             and not self._has_batches_after_stop
         ):
             # The damage reaches the log's end, and so does the snapshot. Recovery begins a new segment there.
+            # A lower bound would be out of date, so it could not show that no records followed the snapshot.
             last = self._segments[-1]
             stop = self._stop or (last, last.size, "records that had been flushed are missing")
             self._resume_at(self._replayed_from, stop, kept_segments=0)
@@ -401,6 +402,8 @@ class _Surveyor:
     def _read(self, segment: Segment) -> None:
         size = segment.file.size()
         while (stop := self._read_intact(segment, size)) is not None:
+            if has_batch_at(segment.file, segment.base, segment.size, size):
+                continue  # a running node has appended that batch since the scan read the file
             intact = next_intact(segment.file, segment.base, segment.size, size)
             if intact is None or not self._may_resume_at(intact.batch.base_offset):
                 self._stop, self._has_batches_after_stop = stop, intact is not None

@@ -75,6 +75,11 @@ def scan(file: File, base: Offset, position: int, size: int) -> Iterator[Scanned
     yield Stop(position, None)
 
 
+def has_batch_at(file: File, base: Offset, position: int, size: int) -> bool:
+    """Reads the file anew, and tells whether a valid batch begins at `position`."""
+    return isinstance(next(scan(file, base, position, size)), ScannedBatch)
+
+
 def next_intact(file: File, base: Offset, position: int, size: int) -> ScannedBatch | None:
     """Returns the first valid batch after the invalid bytes at `position`, if there is one before `size`.
 
