@@ -69,7 +69,7 @@ class Fingerprint(NamedTuple):
         return cls(file.identity(), written, read_fully(file, written - position, position))
 
     def open(self, files: Files, path: Path, mode: Mode, may_differ: Callable[[File], bool]) -> File:
-        """Opens the file again. `may_differ` tells whether other last bytes in the same file are acceptable.
+        """Opens the file again. `may_differ` tells whether other or missing last bytes in the same file are acceptable.
 
         Raises:
             FileLost: it was removed, replaced, truncated or overwritten. OSError: any other error.
@@ -82,19 +82,15 @@ class Fingerprint(NamedTuple):
             raise
         try:
             actual = self.of(file, self.written)
-            self._compare(actual, path)
+            if actual.identity != self.identity:
+                raise FileLost(path, "replaced")
             if actual.last_bytes != self.last_bytes and not may_differ(file):
-                raise FileLost(path, "overwritten")
+                is_short = len(actual.last_bytes) < len(self.last_bytes)
+                raise FileLost(path, "truncated" if is_short else "overwritten")
         except BaseException:
             file.close()
             raise
         return file
-
-    def _compare(self, actual: Self, path: Path) -> None:
-        if actual.identity != self.identity:
-            raise FileLost(path, "replaced")
-        if len(actual.last_bytes) < len(self.last_bytes):
-            raise FileLost(path, "truncated")
 
 
 class TailProbe:

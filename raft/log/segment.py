@@ -89,7 +89,7 @@ class Segment:
         return self._fingerprint.open(self._files, self.path, mode, self._has_harmless_damage)
 
     def _has_harmless_damage(self, file: File) -> bool:
-        """Tells a flipped bit near the end of an unneeded segment from intact batches of another log."""
+        """Tells a damaged or truncated end of an unneeded segment from intact batches of another log."""
         if self.is_needed:
             return False
         entries = scan(file, self.base, self._positions[-1] if self._positions else 0, self.size)
@@ -98,7 +98,7 @@ class Segment:
     def check_file(self) -> None:
         """Checks that the path still names this segment. Raises: FileLost, StorageFailed."""
         if self.is_open:
-            check_same_file(self._files, self.path, self.file, self.size)
+            check_same_file(self._files, self.path, self.file, self.size if self.is_needed else 0)
         else:
             with checking(self.path):
                 self._open_sealed("read").close()

@@ -58,6 +58,7 @@ from quorate.raft.log.snapshot_files import (
     FileSnapshotWriter,
     SnapshotReader,
     TransferCheck,
+    is_damage,
     snapshot_damage,
 )
 from quorate.raft.log.snapshot_format import BadSnapshot
@@ -437,9 +438,8 @@ class SegmentedLog:
     def set_aside_damaged(self) -> None:
         names, self._left_out, self.damage.at_start = self._left_out, [], ()
         self._roll_early |= self._segments[-1].is_damaged
-        with contextlib.suppress(
-            OSError
-        ):  # the log does not need these files, and the next start tries again
+        # The log does not need these files, and after an error the next start tries again.
+        with contextlib.suppress(OSError):
             set_aside_files(self._files, self._directory, names)
 
     # Snapshots
@@ -461,17 +461,23 @@ class SegmentedLog:
     ) -> tuple[int, bytes]:
         if self.damage.has_snapshot(snapshot_id):
             raise SnapshotNotFound(f"snapshot {snapshot_id} is damaged")
-        size, data = self._snapshots.chunk(snapshot_id, position, max_bytes)
+        try:
+            size, data = self._snapshots.chunk(snapshot_id, position, max_bytes)
+            self._check_transfer(snapshot_id, position, data, size)
+        except (BadSnapshot, StorageFailed) as error:
+            cause = error.__cause__ if isinstance(error, StorageFailed) else error
+            if cause is None or not is_damage(cause):
+                raise
+            self._add_damage(snapshot_damage(snapshot_id, cause))
+            raise SnapshotNotFound(f"snapshot {snapshot_id} is damaged") from error
+        return size, data
+
+    def _check_transfer(self, snapshot_id: OffsetAndEpoch, position: int, data: bytes, size: int) -> None:
         running = self._transfer_check
         if position == 0 and (running is None or running.is_finished or running.snapshot_id != snapshot_id):
             running = self._transfer_check = TransferCheck(snapshot_id)
         if running is not None and running.snapshot_id == snapshot_id:
-            try:
-                running.add(position, data, size)
-            except BadSnapshot as error:
-                self._add_damage(snapshot_damage(snapshot_id, error))
-                raise SnapshotNotFound(f"snapshot {snapshot_id} is damaged") from error
-        return size, data
+            running.add(position, data, size)
 
     def snapshot_records(self, snapshot_id: OffsetAndEpoch) -> Iterable[RecordBatch]:
         return self._noting_damage(snapshot_id, self._snapshots.batches(snapshot_id))
@@ -481,8 +487,8 @@ class SegmentedLog:
     ) -> Iterator[RecordBatch]:
         try:
             yield from batches
-        except CorruptBatch as error:
-            if not self.damage.has_snapshot(snapshot_id):
+        except (CorruptBatch, OSError) as error:
+            if is_damage(error) and not self.damage.has_snapshot(snapshot_id):
                 self._add_damage(snapshot_damage(snapshot_id, error))
                 self._forget_repaired_damage()  # retention may have deleted it during the read
             raise
@@ -575,18 +581,26 @@ class SegmentedLog:
             segment.is_needed = segment is active or segment.end_offset > replaced_to
             segment.check_file()
         self._probe.check(active.path, active.file, active.size)
+        self._check_newest_snapshot()
+        self._check_mark()
+
+    def _check_newest_snapshot(self) -> None:
+        """Notes a changed size as damage, because the replica can still write a new snapshot from its state."""
         # This is read first, because a worker thread may be replacing a damaged snapshot with one of another size.
         damaged = [damage.snapshot_id for damage in self.damage.unrepaired]
         for newest in self._history.snapshot_use()[-1:]:
             if newest.id in damaged:
-                continue
-            path = self._directory / snapshot_name(newest.id)
+                return
             if newest.id.offset == 0 and self._history.end_offset > 0:
-                continue  # the log has its voters
+                return  # the log has its voters
+            path = self._directory / snapshot_name(newest.id)
             with checking(path), contextlib.closing(self._files.open(path, "read")) as file:
-                if file.size() != newest.byte_count:
+                if (size := file.size()) == newest.byte_count:
+                    return
+                if newest.id.offset == 0:  # an empty log has no state from which to replace the first voters
                     raise FileLost(path, "replaced")
-        self._check_mark()
+                error = BadSnapshot(f"it has {size} bytes, but was written with {newest.byte_count}")
+                self._add_damage(snapshot_damage(newest.id, error))
 
     def _check_mark(self) -> None:
         """Checks that the flushed mark has not been replaced. A removed mark does no harm.

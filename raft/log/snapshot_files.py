@@ -108,13 +108,20 @@ def stored_snapshots(
                 raise snapshot_refusal(directory, snapshot_id, str(error), REPLACE) from error
             damaged.append(snapshot_damage(snapshot_id, error))
         except OSError as error:
-            if is_newest or error.errno != errno.EIO:
+            if is_newest or not is_damage(error):
                 raise
             damaged.append(snapshot_damage(snapshot_id, error))
     return snapshots, damaged
 
 
-def snapshot_damage(snapshot_id: OffsetAndEpoch, error: Exception) -> Damage:
+def is_damage(error: BaseException) -> bool:
+    """Tells whether the error of a read means that the file has wrong bytes or an unreadable sector."""
+    if isinstance(error, OSError):
+        return error.errno == errno.EIO
+    return isinstance(error, CorruptBatch | BadSnapshot)
+
+
+def snapshot_damage(snapshot_id: OffsetAndEpoch, error: BaseException) -> Damage:
     name = snapshot_name(snapshot_id)
     return Damage(file_name=name, why=str(error), offset=snapshot_id.offset, snapshot_id=snapshot_id)
 

@@ -1,5 +1,6 @@
 """A node with damaged files, on a real log: what it sets aside at its start, and what it replaces while it leads."""
 
+import os
 import random
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, closing
@@ -169,6 +170,21 @@ async def test_a_leader_replaces_the_damaged_snapshot_that_it_serves(tmp_path: P
             offered = (await fetch(node, 0)).snapshot_id
             assert (offered, (await fetch_snapshot(node, offered)).error) == (point(13, 2), ErrorCode.none)
     assert names(tmp_path, "*.damaged") == {f"{snapshot_name(NEWEST)}.damaged"}
+
+
+@pytest.mark.parametrize("size", [0, 100])
+async def test_a_node_replaces_its_truncated_newest_snapshot_and_can_restart(
+    tmp_path: Path, size: int
+) -> None:
+    prepare(tmp_path)
+    async with leading(tmp_path) as node:
+        os.truncate(tmp_path / snapshot_name(NEWEST), size)
+        node.log.check_files()
+        await fetch(node, 0)
+        await until(is_repaired(node))
+    log, report = open_log(tmp_path, ONE_EACH)
+    with closing(log):
+        assert (report.snapshots, report.damage) == ((OLDER, point(13, 2)), ())
 
 
 async def test_a_leader_replaces_a_snapshot_that_it_cannot_convert_for_a_kafka_broker(tmp_path: Path) -> None:

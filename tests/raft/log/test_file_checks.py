@@ -78,7 +78,6 @@ LOSSES = {
     ),
     "older segment removed": (lambda path: (path / segment_name(Offset(0))).unlink(), "removed"),
     "newest snapshot removed": (lambda path: (path / SNAPSHOT).unlink(), "removed"),
-    "newest snapshot emptied": (lambda path: (path / SNAPSHOT).write_bytes(b""), "replaced"),
     "meta.properties removed": (lambda path: (path / "meta.properties").unlink(), "removed"),
     "meta.properties changed": (
         lambda path: (path / "meta.properties").write_text("version=1\n"),

@@ -3,23 +3,26 @@
 The log has ten batches of two records. Its snapshots end at offsets 4, 8 and 12.
 """
 
+import errno
+import os
 import random
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from quorate.metadata.files import RealFiles
+from quorate.metadata.files import RealFile, RealFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.raft.append_times import append_time_before
 from quorate.raft.core.damage import DamagedRecords
-from quorate.raft.core.log_interface import SnapshotNotFound
+from quorate.raft.core.log_interface import SnapshotNotFound, StorageFailed
 from quorate.raft.core.messages import UNKNOWN_TIME
 from quorate.raft.log.damage import MAX_EARLIER_FILES, set_aside_files
 from quorate.raft.log.directory import describe_directory
 from quorate.raft.log.errors import CorruptLog, SnapshotRefused
-from quorate.raft.log.layout import BOOTSTRAP, FLUSHED, PREFIX_BYTES, QUORUM_STATE, snapshot_name
+from quorate.raft.log.file_checks import FileLost
+from quorate.raft.log.layout import BOOTSTRAP, FLUSHED, MAGIC, PREFIX_BYTES, QUORUM_STATE, snapshot_name
 from quorate.raft.log.recovery import survey
 from quorate.raft.log.segments import LogConfig, SegmentedLog
 from tests.raft.log.building import batch, everything, point, snapshot_batches, voters, write_snapshot
@@ -162,6 +165,16 @@ def test_damage_in_the_last_batch_is_skipped_if_the_snapshot_ends_with_it(
         assert (everything(log), report.damage) == (BATCHES[6:], ())
 
 
+def test_damage_up_to_the_end_of_the_log_is_refused_if_the_flushed_mark_is_out_of_date(
+    tmp_path: Path,
+) -> None:
+    fill(open_log(tmp_path)[0])
+    mark(tmp_path, 10)  # a power failure has lost its later updates
+    os.truncate(segment(tmp_path), position_of(8))
+    with pytest.raises(CorruptLog, match="may have lost acknowledged data"):
+        open_log(tmp_path)
+
+
 def test_a_log_with_skipped_damage_can_be_truncated_to_its_start_and_continued(tmp_path: Path) -> None:
     fill(open_log(tmp_path)[0])
     damage_batch(tmp_path, 10)
@@ -285,3 +298,57 @@ def test_loading_a_damaged_snapshot_for_a_conversion_notes_the_damage(tmp_path: 
         with pytest.raises(CorruptBatch):
             list(log.snapshot_records(NEWEST))
         assert log.damage.has_snapshot(NEWEST)
+
+
+@pytest.mark.parametrize("code", [errno.EIO, errno.ENOMEM], ids=errno.errorcode.get)
+@pytest.mark.parametrize("is_converted", [False, True])
+def test_an_unreadable_sector_of_a_served_snapshot_is_damage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: int, is_converted: bool
+) -> None:
+    def fail(*_: object) -> bytes:
+        raise OSError(code, os.strerror(code))
+
+    fill(open_log(tmp_path)[0])
+    with closing(open_log(tmp_path)[0]) as log:
+        monkeypatch.setattr(RealFile, "pread", fail)
+        served = SnapshotNotFound if code == errno.EIO else StorageFailed
+        with pytest.raises(OSError if is_converted else served):
+            list(log.snapshot_records(NEWEST) if is_converted else transfer(log, 64))
+        assert log.damage.has_snapshot(NEWEST) == (code == errno.EIO)
+
+
+@pytest.mark.parametrize("base", [0, 10], ids=["closed", "open"])
+def test_a_truncated_segment_before_the_newest_snapshot_is_only_damage(tmp_path: Path, base: int) -> None:
+    log, _ = open_log(tmp_path, ONE_EACH)
+    with closing(log):
+        log.append(BATCHES[:8], Offset(0))
+        log.flush()
+        write_snapshot(log, NEWEST, 1)
+        log._tail.clear()  # as if the batches had been written long ago
+        os.truncate(segment(tmp_path, base), 30)
+        log.check_files()
+        with pytest.raises(DamagedRecords):
+            log.read(Offset(base), Offset(16), 10_000)
+
+        os.truncate(segment(tmp_path, 12), 30)
+        with pytest.raises(FileLost, match="was truncated"):
+            log.check_files()
+
+
+def test_batches_that_a_running_node_appends_during_a_survey_are_not_damage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    later, pread = BATCHES[2:], RealFile.pread
+
+    def read_and_append(file: RealFile, size: int, position: int) -> bytes:
+        data = pread(file, size, position)
+        while later and data.startswith(MAGIC):
+            log.append(later[:1], later.pop(0).base_offset)
+            log.flush()
+        return data
+
+    with closing(open_log(tmp_path)[0]) as log:
+        log.append(BATCHES[:2], Offset(0))
+        monkeypatch.setattr(RealFile, "pread", read_and_append)
+        with closing(survey(RealFiles(), tmp_path, "read")) as surveyed:
+            assert (surveyed.history.end_offset, surveyed.torn, surveyed.damage) == (20, None, ())
