@@ -390,7 +390,7 @@ tests:
   # At minute 10 a timer finds damage, and three CronJobs start: one fails, one succeeds, and one is still running.
   - interval: 1m
     input_series:
-      - {series: 'quorate_backup_directory_damaged{backup="quorate", instance="a"}', values: 0x9 1x10}
+      - {series: 'quorate_backup_directory_damaged{backup="quorate", instance="a"}', values: 0x9 1x6 stale}
       - {series: 'kube_cronjob_status_last_schedule_time{cronjob="quorate-verify-1"}', values: 0x9 600x10}
       - {series: 'kube_cronjob_status_last_successful_time{cronjob="quorate-verify-1"}', values: 5x20}
       - {series: 'kube_cronjob_status_last_schedule_time{cronjob="quorate-verify-2"}', values: 0x9 600x10}

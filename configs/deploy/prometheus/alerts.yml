@@ -513,10 +513,11 @@ groups:
           guide: docs/deploy.md#scheduled-backups
           runbook_url: docs/alerts.md#quoratebackuptooold
 
+      # The gauge is absent while a verification runs.
       # On Kubernetes, it fires if a node's last job has ended, and none has succeeded since it was scheduled.
       - alert: QuorateVerificationFailed
         expr: |
-          quorate_backup_directory_damaged == 1
+          last_over_time(quorate_backup_directory_damaged[2h]) == 1
           or max by (namespace, cronjob) (
             kube_cronjob_status_last_schedule_time{cronjob=~"quorate.*-verify-[0-9]+"}
             unless kube_cronjob_status_last_successful_time >= kube_cronjob_status_last_schedule_time

@@ -117,6 +117,7 @@ def rotate(
         state = _read_with_fallback(printer, common, directory)
         written = state.write(path)
     printer.warn(_warnings(state))
+    rotation.write_metrics(written)  # the backup counts even if the verification is killed
     del state  # the verification needs as much memory again
     cleanup = rotation.remove_old(written, keep)
     with printer.progress("Verifying the node's directory"):

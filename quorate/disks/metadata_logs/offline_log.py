@@ -131,7 +131,8 @@ def iterate_consistently[Item](directory: pathlib.Path, read: Callable[[], Itera
         try:
             yield from read()
         except _TRANSIENT_ERRORS as problem:
-            failure = getattr(problem, "what", str(problem)), str(getattr(problem, "where", ""))
+            where = getattr(problem.__cause__, "filename", None) or getattr(problem, "where", "")
+            failure = getattr(problem, "what", str(problem)), str(where)
             if failure == previous_failure or not (process or running_on(directory)):
                 raise
             previous_failure = failure

@@ -85,14 +85,16 @@ def verify_directory(directory: pathlib.Path) -> Verified:
 
 def _verify(directory: pathlib.Path) -> Verified:
     format, path = locate(directory)
-    member_info = describe_member_directory(directory)
+    member_info = describe_member_directory(directory, as_for_start=True)
     if member_info is not None:
         with with_ensemble_remedies():
             format.check_votes(path, member_info)
             return _verify_member(directory, member_info)
     info = format.describe(path)
     format.check_votes(path, info)
-    info.log.refuse_damage(path)
+    if info.log.damage:
+        LogFiles.at(directory).image()  # the refusal says that a node starts with the rest, so that must load
+        info.log.refuse_damage(path)
     snapshots = tuple(_verified_snapshots(LogFiles.at(directory), info))
     _check_snapshots(directory, snapshots)
     image = LogFiles.at(directory).image()
@@ -109,6 +111,10 @@ def _verify_member(directory: pathlib.Path, info: DirectoryInfo) -> Verified:
     from quorate.disks.metadata_logs.member_log import TreeBuilder  # imports ZooKeeper's protocol
 
     files, tree, snapshots = LogFiles.at(directory), TreeBuilder(), []
+    if info.log.damage:  # as in `_verify`
+        tree.load_snapshot(files.newest_state, files.snapshot_batches(files.newest_state))
+        tree.replay_until(files, info.log.end.offset)
+        info.log.refuse_damage(directory)
     for id in (id for id in info.log.snapshots if id.offset):
         tree.replay_until(files, id.offset)
         from_log = tree.digest() if tree.end.offset == id.offset else None

@@ -10,7 +10,7 @@ from quorate.disks.metadata_logs import offline_log, quorate_log
 from quorate.disks.metadata_logs.offline_log import LogFiles, Piece, UnreadableTail
 from quorate.disks.metadata_logs.verify import verify_directory
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.files import RealFiles
+from quorate.metadata.files import RealFiles, failing_storage
 from quorate.metadata.ids import NodeId, Offset
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log import identity
@@ -245,6 +245,17 @@ def test_a_segment_deleted_after_it_was_listed_is_skipped(disk):
     assert [piece.batch.base_offset for piece in pieces] == [0, 1, 2, 4, 5]
     with pytest.raises(FileNotFoundError):
         list(LogFiles(path=gone, segments=(gone,), snapshots=()).pieces())
+
+
+def test_two_files_that_retention_deletes_during_two_reads_are_not_damage(disk):
+    deleted = [disk.path / "1.log", disk.path / "2.log"]
+
+    def read():
+        with failing_storage("Reading the log", disk.path):
+            return RealFiles().open(deleted.pop(), "read") if deleted else "intact"
+
+    with disk.opened():
+        assert offline_log.read_consistently(disk.path, read) == "intact"
 
 
 def test_a_read_that_keeps_racing_with_the_node_reports_that(disk):

@@ -10,6 +10,7 @@ from quorate.disks.metadata_logs.kraft_log import PARTITION
 from quorate.disks.metadata_logs.verify import verify_directory
 from quorate.metadata import records as r
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.records.kafka_format import decode_batches, encode_batch
 from tests.disks.directories import BATCHES, Disk, topic
 from tests.metadata.records.kafka_logs import ARTEFACTS
@@ -142,3 +143,18 @@ def test_verify_rejects_a_snapshot_of_quorate_that_lacks_a_removed_key(tmp_path)
 
     with pytest.raises(Refused, match=r"config 'message\.format\.version' of topic 'a' is only in the log"):
         verify_directory(disk.path)
+
+
+@pytest.mark.parametrize("loads", [True, False])
+def test_verify_says_that_old_damage_costs_nothing_only_if_the_newest_snapshot_loads(tmp_path, loads):
+    disk = Disk(tmp_path / "node")
+    unknown_topic = r.RemoveTopicRecord(topic_id=uuid.UUID(int=2**100))
+    with disk.opened() as log:
+        disk.snapshot(log, 2, BATCHES[0])
+        disk.snapshot(log, 4, [*BATCHES[0], *BATCHES[1], *([] if loads else [unknown_topic])])
+    next(disk.path.glob("*02-*.checkpoint")).write_bytes(b"")
+
+    with pytest.raises(ExplainedError) as refused:
+        verify_directory(disk.path)
+
+    assert ("nothing is lost" in str(refused.value)) == loads

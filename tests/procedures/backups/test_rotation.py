@@ -1,5 +1,6 @@
 """`snapshot rotate` removes only backups that the new one supersedes."""
 
+import contextlib
 import itertools
 import json
 import random
@@ -195,6 +196,17 @@ def test_rotation_reports_damage_in_the_nodes_directory_and_still_saves_a_backup
 
     assert saved["file"] in stored(folder)
     assert 'damaged{backup="quorate"} 1' in (folder / "quorate.prom").read_text()
+
+
+def test_a_backup_counts_even_if_the_check_of_the_directory_is_killed(rotate, disk, folder, monkeypatch):
+    def killed(directory):
+        raise SystemExit(137)
+
+    monkeypatch.setattr(snapshot, "check_directory", killed)
+    with contextlib.suppress(SystemExit):
+        rotate(disk, code=137)
+
+    assert f" {WALL_MS // 1000}\n" in (folder / "quorate.prom").read_text()
 
 
 def test_a_backup_that_fails_its_verification_changes_nothing(rotate, disk, folder, monkeypatch):
