@@ -20,6 +20,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.ensemble import ForwardRequest
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import open_client
+from quorate.raft.log.errors import QuorumStateRefused, StorageRefused
 from quorate.zookeeper.acls import Identity
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
@@ -120,6 +121,13 @@ async def test_verify_replays_a_members_log_and_compares_its_snapshots(tmp_path)
     found = verify_directory(m.directory(1))
     assert {one.agrees for one in found.snapshots} == {True}
     assert found.offset == found.info.log.end.offset
+
+    min(m.directory(1).glob("0*.checkpoint")).write_bytes(b"")
+    with pytest.raises(StorageRefused, match="nothing is lost"):
+        verify_directory(m.directory(1))
+    (m.directory(1) / "quorum-state").write_text("damaged")
+    with pytest.raises(QuorumStateRefused):
+        verify_directory(m.directory(1))
 
 
 async def test_verify_finds_a_snapshot_that_is_intact_but_wrong(tmp_path, monkeypatch):
