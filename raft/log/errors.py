@@ -29,8 +29,9 @@ AFTER_MOVING_AWAY: str = (
 """The warning that follows advice to move a controller's directory away."""
 NOT_NEEDED: str = (
     "nothing is lost: the newest snapshot and the log after it are intact, and this release starts with them.\n"
-    "Check the disk. The next start sets the damaged file aside, but a segment that also has later records stays\n"
-    "until retention deletes it. Until the file is gone, release 0.10.0 refuses this directory"
+    "Check the disk. You can delete a damaged older snapshot, but do not delete a segment: the next start sets it\n"
+    "aside, or leaves it to retention if it also has later records. Until the file is gone, release 0.10.0 may\n"
+    "refuse this directory"
 )
 """The remedy for damage in what a start does not need."""
 _REPLACE_MEMBER: str = (
