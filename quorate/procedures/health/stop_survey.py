@@ -16,6 +16,7 @@ from quorate.admin.client.voter_fitness import unreported_certificate_notes, wit
 from quorate.admin.text.wording import node_names
 from quorate.cluster.leader_search import ask_leader
 from quorate.metadata.command_errors import Refused, TimedOut
+from quorate.metadata.explained import ExplainedError
 from quorate.network.addresses import Address
 from quorate.procedures.health.certificate_rules import certificate_obstacles
 from quorate.procedures.health.stop_rules import (
@@ -26,9 +27,14 @@ from quorate.procedures.health.stop_rules import (
     unreported_fitness_notes,
     voter_obstacles,
 )
+from quorate.procedures.health.voter_lists import stranded_lists
 from quorate.server.conditions import Condition, conditions_of
 from quorate.server.observations import DELAYED_SHUTDOWNS
 
+_LISTS_UNCHECKED: Final = (
+    "It was not checked whether {} would find the next leader, "
+    "because the list of controllers could not be read."
+)
 _ASKED_BROKERS: Final = 3
 """A broker's metadata freezes if its disk hangs, so a partition must pass in the metadata of several."""
 
@@ -47,6 +53,8 @@ async def survey_stop(reader: ClusterReader, stop: Stop) -> tuple[Stop, list[Obs
     may_be_combined |= stop.controllers - voters.keys()  # the leader lists each broker as an observer too
     if stop.brokers or stop.racks or stop.controllers & may_be_combined:
         stop, obstacles = await _check_brokers(reader, stop, quorum, may_be_combined)
+    if quorum.leader_id in stop.controllers and not quorum.is_ensemble:
+        obstacles += await _check_lists(reader, stop, quorum)
     if stop.controllers & voters.keys():
         obstacles += await _check_voters(reader.session, stop, quorum)
     return stop, obstacles
@@ -62,6 +70,25 @@ async def _check_without_leader(session: Session, stop: Stop, quorum: QuorumView
             return []
         why = f"this host cannot reach controller {leader_id}, which another node reports as the leader"
     return [Obstacle(why, "run `quorate quorum status`", is_certain=False)]
+
+
+async def _check_lists(reader: ClusterReader, stop: Stop, quorum: QuorumView) -> list[Obstacle]:
+    """When the leader stops, the brokers look for its successor at the controllers in their lists.
+
+    A list that cannot be read is no obstacle, as in `cluster health`, because a controller's stop needs no access to
+    the brokers otherwise.
+    """
+    try:
+        brokers = await reader.unfenced_addresses()
+    except ExplainedError:
+        reader.session.reporter.warn([_LISTS_UNCHECKED.format("the brokers")])
+        return []
+    staying = {id: address for id, address in brokers.items() if id not in stop.brokers}
+    stranded, unread = await stranded_lists(reader.session, quorum, staying)
+    if unread:
+        reader.session.reporter.warn([_LISTS_UNCHECKED.format(node_names("broker", unread))])
+    remedy = "first list the voters' addresses in that config, and restart these brokers in turn"
+    return [Obstacle(text[0].lower() + text[1:].rstrip("."), remedy, is_lasting=True) for text in stranded]
 
 
 async def _check_voters(session: Session, stop: Stop, quorum: QuorumView) -> list[Obstacle]:
