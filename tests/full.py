@@ -11,6 +11,7 @@
     contest      six programs contend for a lock of the library, suffer faults and end, on our and Apache's servers
     mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and two Quorate voters, and static
     brokers      Kafka brokers under overlapping faults, on each release and in a mixed quorum
+    operator     200 histories of an operator's right and wrong steps on simulated time, and 10 with Kafka brokers
     sweep        each line of one voter's file is wrong in turn, beside Kafka's voters and beside our own
     differential fresh histories beside the controller of each Kafka release, and a million steps in lock-step
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 25, java17, Maven)
@@ -54,6 +55,7 @@ _SIMULATOR_KINDS: Final = (
 )
 _ZOOKEEPERS: Final = ("quorate", "apache")
 _BROKER_SETUPS: Final = ((), ("--kafka", VERSIONS[0]), ("--controllers", "mixed", "--extra-moves", "2"))
+_OPERATOR_SETUPS: Final = (("--count", "200"), ("--count", "10", "--kafka", VERSIONS[-1]))
 _COMPARISONS: Final = (
     ("tests.e2e.differential", "--count", "40"),
     ("tests.e2e.differential", "--count", "10", "--kafka", VERSIONS[0]),
@@ -96,6 +98,7 @@ def matrix(
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed_quorums = (("--ours", "1"), ("--ours", "2"), ("--static",))
     brokers = ("tests.e2e.broker_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
+    operator = (sys.executable, "-m", "tests.e2e.operator_steps", "--seed", str(first_seed))
     sweep = (sys.executable, "-m", "tests.e2e.sweep")
     offline = ("tests.e2e.offline", "--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     series = ("--seed", str(first_seed - first_seed % SERIES), "--count", str(clusters * SERIES // DECK))
@@ -112,6 +115,7 @@ def matrix(
         *[Run((sys.executable, "-m", *contest, "--server", name)) for name in _ZOOKEEPERS if fault_minutes],
         *[Run((sys.executable, "-m", *mixed, *quorum)) for quorum in mixed_quorums if fault_minutes],
         *[Run((sys.executable, "-m", *brokers, *setup)) for setup in _BROKER_SETUPS if fault_minutes],
+        *[Run((*operator, *setup)) for setup in _OPERATOR_SETUPS if fault_minutes],
         *[Run((*sweep, "--others", kind)) for kind in ("kafka", "quorate") if fault_minutes],
         *[
             Run((sys.executable, "-m", *words, "--seed", str(first_seed)))

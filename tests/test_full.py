@@ -23,6 +23,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
         static,
         bootstrap,
         first_start,
+        damage,
         model,
         fuzzer,
         faults,
@@ -30,7 +31,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
         *with_kafka,
     ) = full.matrix(first_seed=3, seeds=2_000)
     contest, on_apache, one_of_ours, two_of_ours, swaps, *later = with_kafka
-    brokers, old_brokers, moves, sweep, own_sweep, *later = later
+    brokers, old_brokers, moves, operator, operator_with_kafka, sweep, own_sweep, *later = later
     differential, old_differential, lockstep, *later = later
     offline, disasters, *suites, zookeeper, kubernetes = later
 
@@ -41,6 +42,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert static.words == (*mixed.words[:-1], "static")
     assert bootstrap.words == (*mixed.words[:-1], "bootstrap")
     assert first_start.words == (*mixed.words[:-1], "first-start")
+    assert damage.words == (*mixed.words[:-1], "damage")
     assert failover.words == (*mixed.words[:-1], "failover")
     assert model.words[2:] == ("tests.controller.model", "--seed", "3", "--count", "1000")
     assert fuzzer.words == ("env", "python3.14", "-m", "tests.fuzz", "--seconds", "300")
@@ -55,6 +57,8 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert brokers.words[2:] == ("tests.e2e.broker_faults", "--minutes", "10", "--seed", "3")
     assert old_brokers.words == (*brokers.words, "--kafka", "3.9.2")
     assert moves.words == (*brokers.words, "--controllers", "mixed", "--extra-moves", "2")
+    assert operator.words[2:] == ("tests.e2e.operator_steps", "--seed", "3", "--count", "200")
+    assert operator_with_kafka.words == (*operator.words[:-1], "10", "--kafka", "4.4.0")
     assert sweep.words[2:] == ("tests.e2e.sweep", "--others", "kafka")
     assert own_sweep.words == (*sweep.words[:-1], "quorate")
     assert differential.words[2:] == ("tests.e2e.differential", "--count", "40", "--seed", "3")
@@ -78,11 +82,11 @@ def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixtu
     assert code == 0, said
     assert "seed 11:" in said.out
     assert "seed 12:" in said.out
-    assert said.out.count("          ok  ") == 10
+    assert said.out.count("          ok  ") == 12
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("steps", "passing"), [(2, 1), pytest.param(None, 9, marks=pytest.mark.full)])
+@pytest.mark.parametrize(("steps", "passing"), [(2, 1), pytest.param(None, 11, marks=pytest.mark.full)])
 def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
     capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, steps: int | None, passing: int
 ) -> None:
