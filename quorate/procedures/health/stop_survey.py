@@ -5,19 +5,22 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.cluster_values import Partition, Source, partitions_of
 from quorate.admin.client.node_state import NodeState, heard_by_leader, serving_addresses
 from quorate.admin.client.quorum_health import Implementation, QuorumView
 from quorate.admin.client.quorum_view import check_reachable
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.replication import STALLED_MS, read_metadata_lags, read_observations
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.client.voter_fitness import unreported_certificate_notes, with_later_report
 from quorate.admin.text.wording import node_names
 from quorate.cluster.leader_search import ask_leader
 from quorate.metadata.command_errors import Refused, TimedOut
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import ExplainedError
-from quorate.network.addresses import Address
+from quorate.network.addresses import Address, parse_server
+from quorate.network.failures import Failure
 from quorate.procedures.health.certificate_rules import certificate_obstacles
 from quorate.procedures.health.stop_rules import (
     BrokerFacts,
@@ -28,7 +31,7 @@ from quorate.procedures.health.stop_rules import (
     voter_obstacles,
 )
 from quorate.procedures.health.voter_lists import stranded_lists
-from quorate.server.conditions import Condition, conditions_of
+from quorate.server.conditions import Condition, ConditionKind, conditions_of
 from quorate.server.observations import DELAYED_SHUTDOWNS
 
 _LISTS_UNCHECKED: Final = (
@@ -65,11 +68,27 @@ async def _check_without_leader(session: Session, stop: Stop, quorum: QuorumView
     why = quorum.problems()[0]
     down = {replica.id for replica in quorum.replicas if not replica.can_vote}
     if stop.controllers <= down and not stop.brokers and not stop.racks:
-        leader_id = (await session.client.describe(session.timeout_ms)).controller_id
-        if leader_id < 0 or quorum.leader_id is not None:
+        leader_id = await _reported_leader(session, quorum)
+        if quorum.leader_id is not None or (leader_id is not None and leader_id < 0):
             return []
-        why = f"this host cannot reach controller {leader_id}, which another node reports as the leader"
+        if leader_id is not None:
+            why = f"this host cannot reach controller {leader_id}, which another node reports as the leader"
     return [Obstacle(why, "run `quorate quorum status`", is_certain=False)]
+
+
+async def _reported_leader(session: Session, quorum: QuorumView) -> int | None:
+    """Returns a leader that a running controller names, -1 if they name none, and None if no controller responds.
+
+    Brokers reject this request. In other responses they name a broker as the controller, even without a quorum.
+    """
+    running = {parse_server(node.address) for node in quorum.replicas if node.address and node.has_responded}
+    responses = await call_nodes({at: (at, LIST_CONTROLLERS) for at in running}, session.request_options)
+    named = (
+        response.controller_id
+        for response in responses.values()
+        if not isinstance(response, Failure) and response.error_code is ErrorCode.none
+    )
+    return max(named, default=None)
 
 
 async def _check_lists(reader: ClusterReader, stop: Stop, quorum: QuorumView) -> list[Obstacle]:
@@ -158,9 +177,12 @@ async def _check_brokers(
 
 
 async def _leaving_brokers(session: Session, quorum: QuorumView) -> set[int]:
-    """Returns the brokers whose disk hangs, or whose shutdown is delayed. They still respond, and may be in ISRs."""
+    """Returns the brokers that apply no metadata, or whose shutdown is delayed. They still respond, and may be in ISRs,
+    but could not take over a partition.
+    """
     stalled = {id for id, lag in (await read_metadata_lags(session, quorum)).items() if lag.ms >= STALLED_MS}
-    return stalled.union(await read_observations(session, quorum, DELAYED_SHUTDOWNS))
+    delayed = await read_observations(session, quorum, DELAYED_SHUTDOWNS)
+    return stalled.union(delayed, quorum.nodes_with(ConditionKind.NO_FETCH))
 
 
 async def read_isrs(

@@ -10,10 +10,12 @@ from quorate.admin.client.cluster_values import Partition, Source
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.quorum_health import Replica
 from quorate.admin.client.replication import STALLED_MS
+from quorate.metadata.errors import ErrorCode
 from quorate.network.addresses import Address
 from quorate.procedures.health import stop_survey
 from quorate.procedures.health.stop_rules import Stop
 from quorate.procedures.health.stop_survey import survey_stop
+from quorate.server.conditions import Condition, ConditionKind
 from quorate.server.observations import MetadataLag
 from tests.admin.client.quorum_views import DOWN, view_of
 
@@ -31,8 +33,9 @@ def returning(value):
 def harmed(monkeypatch):
     """Returns the topics that a stop harms. Only broker 103 has `single`, and `orders` needs two of three."""
 
-    async def ask(stop, stalled=(), delayed=(), unlisted=()):
-        quorum = view_of("QQQ")
+    async def ask(stop, stalled=(), delayed=(), unlisted=(), not_fetching=()):
+        conditions = frozenset(Condition(ConditionKind.NO_FETCH, id) for id in not_fetching)
+        quorum = attrs.evolve(view_of("QQQ"), conditions=conditions)
         observers = [Replica(id=id, role="observer", address=None) for id in (4, *_BROKERS)]
         listed = [id for id in _BROKERS if id not in unlisted]
         partitions = [
@@ -73,17 +76,31 @@ async def test_a_broker_that_applies_no_metadata_replaces_no_other_but_may_stop(
     assert await harmed(Stop(brokers={103}), stalled={103}) == {"single"}
 
 
+async def test_a_broker_that_does_not_fetch_replaces_no_other_even_before_it_lags(harmed):
+    assert await harmed(Stop(brokers={101}), not_fetching={102}) == {"orders"}
+    assert await harmed(Stop(brokers={102}), not_fetching={102}) == set()
+
+
 async def test_a_broker_whose_shutdown_is_delayed_replaces_no_other(harmed):
     assert await harmed(Stop(brokers={101}), delayed={102}) == {"orders"}
 
 
 @pytest.mark.parametrize(
-    ("named", "reported_leader", "may_stop"), [(1, -1, True), (1, 1, False), (2, 1, False), (3, -1, False)]
+    ("named", "reported_leader", "may_stop"),
+    [(1, -1, True), (1, 1, False), (2, 1, False), (3, -1, False), (1, None, False)],
 )
-async def test_a_silent_voter_is_down_only_if_no_leader_is_out_of_reach(named, reported_leader, may_stop):
-    client = SimpleNamespace(describe=returning(SimpleNamespace(controller_id=reported_leader)))
+async def test_a_silent_voter_is_down_only_if_no_leader_is_out_of_reach(
+    monkeypatch, named, reported_leader, may_stop
+):
+    """Without a `reported_leader`, the node rejects the request, as a broker does."""
+
+    async def call_nodes(requests, _):
+        code = ErrorCode.mismatched_endpoint_type if reported_leader is None else ErrorCode.none
+        return dict.fromkeys(requests, SimpleNamespace(error_code=code, controller_id=reported_leader or -1))
+
+    monkeypatch.setattr(stop_survey, "call_nodes", call_nodes)
     quorum = returning(view_of("QQQ", None, v1=DOWN, v2=DOWN))
-    reader = SimpleNamespace(quorum=quorum, session=SimpleNamespace(client=client, timeout_ms=1))
+    reader = SimpleNamespace(quorum=quorum, session=SimpleNamespace(request_options=None))
 
     _, obstacles = await survey_stop(reader, Stop(controllers={named}))
 
