@@ -294,14 +294,14 @@ async def test_the_last_voter_that_enforces_the_acls_may_not_stop(tmp_path, monk
     async def ask(id, *options):
         return await quorum.command("cluster", "ok-to-stop", "--controller", str(id), *options, timeout_s=10)
 
-    async def conditions_at_leader():
+    async def conditions_at_broker():
         response = await call_node(
-            parse_server(quorum.first[3]), DESCRIBE_QUORUM, RequestOptions(timeout_ms=60_000)
+            parse_server(quorum.first[BROKER]), DESCRIBE_QUORUM, RequestOptions(timeout_ms=60_000)
         )
         return set() if isinstance(response, Failure) else conditions_of(response)
 
     async def is_reported():
-        return await conditions_at_leader() == {
+        return await conditions_at_broker() == {
             Condition(ConditionKind.REFUSES_TO_LEAD, 1),
             Condition(ConditionKind.REFUSES_TO_LEAD, 2),
             Condition(ConditionKind.FIT_TO_LEAD, 3),
@@ -313,7 +313,7 @@ async def test_the_last_voter_that_enforces_the_acls_may_not_stop(tmp_path, monk
         "findings",
         lambda watch: (attrs.evolve(finding, text="Reworded.") for finding in findings(watch)),
     )
-    async with running(tmp_path, monkeypatch) as quorum:
+    async with running(tmp_path, monkeypatch, with_broker=True) as quorum:
         acl = ("--allow-principal", "User:app", "--operation", "Read", "--topic", "orders")
         (await quorum.command("acls", "add", *acl)).checked()
         for id in (1, 2):
