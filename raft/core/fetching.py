@@ -183,6 +183,8 @@ def on_fetch_response(
     if (loss := _loss_of_commits(core, response)) is not None:
         reverted_log.object_to(core, role, response, loss, now_ms)
         return
+    if not role.has_fetched and not core.is_voter:  # an observer gets no BeginQuorumEpoch
+        addresses.on_leader_announced(core, response.leader.endpoint)
     core.on_leader_response(role, now_ms)
     role.read_round = response.read_round
     participants.on_fetched(core, response)

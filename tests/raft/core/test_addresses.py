@@ -386,6 +386,16 @@ def test_a_restarted_follower_passes_on_the_address_that_its_leader_announces() 
     assert rig.core.leader_and_epoch.endpoint == NEW
 
 
+def test_a_restarted_observer_passes_on_the_address_that_its_leader_reports_in_a_fetch() -> None:
+    rig = CoreRig(me=4, election=ElectionState(Epoch(3), NodeId(2)))
+    assert rig.core.leader_and_epoch.endpoint == endpoint(2)
+    leader = LeaderAndEpoch(Epoch(3), NodeId(2), NEW, KEYS[2].directory_id)
+
+    rig.step(ResponseReceived(next_fetch(rig).correlation, FetchResponse(leader=leader)))
+
+    assert rig.core.leader_and_epoch.endpoint == NEW
+
+
 @pytest.mark.parametrize(("old_address_works", "role"), [(True, "leader"), (False, "resigned")])
 def test_a_leader_that_reports_a_dead_address_resigns_once_its_new_one_is_committed(
     old_address_works: bool, role: str
