@@ -43,8 +43,8 @@ async def fetch(cluster, node_id):
     partition = raft.FetchPartition(
         partition=0,
         current_leader_epoch=epoch,
-        fetch_offset=1,
-        last_fetched_epoch=epoch,
+        fetch_offset=0,
+        last_fetched_epoch=0,
         partition_max_bytes=0,
     )
     request = raft.FetchRequest(
