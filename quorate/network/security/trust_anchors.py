@@ -12,15 +12,8 @@ from typing import Final
 
 from quorate.network.certificate_reports import ClientCertificate, ServerCertificate
 from quorate.network.security.certificates import Certificate, parse_certificates
+from quorate.network.security.peer_verification import Issuers
 from quorate.network.security.store_formats import Block
-
-_NEAR_EXPIRY_S: Final = 14 * 86_400
-
-
-def near_expiry_s(certificate: Certificate) -> float:
-    """Returns when 14 days or a quarter of its lifetime are left, whichever is shorter."""
-    lifetime_s = certificate.not_after_s - certificate.not_before_s
-    return certificate.not_after_s - min(_NEAR_EXPIRY_S, lifetime_s / 4)
 
 
 def anchors_of(chain: Collection[Certificate]) -> frozenset[str]:
@@ -51,18 +44,20 @@ def server_certificate(path: Sequence[Certificate], truststore: Collection[Certi
     return ServerCertificate(ca, *_expiry((path[:-1] if is_anchor else path) or path))
 
 
-def client_certificate(verified_chain: Sequence[bytes]) -> ClientCertificate | None:
-    """Describes a client's chain in DER, which ends at a trusted certificate. Returns None if it is empty."""
-    parsed = [*map(_parse, verified_chain[:1]), *map(_parse_issuer, verified_chain[1:])]
+def client_certificate(leaf: bytes, issuers: Issuers) -> ClientCertificate | None:
+    """Describes a client's verified certificate, given in DER. Returns None if its chain cannot be parsed."""
+    parsed = [_parse(leaf), *map(_parse_issuer, issuers.verified)]
     chain = [cert for cert in parsed if cert is not None]
-    if not chain or len(chain) < len(parsed):
+    if len(chain) < len(parsed):
         return None
+    # A root cannot verify a client that does not send its intermediate CA.
+    anchors = anchors_of(chain) if issuers.is_last_sent else frozenset(map(_digest_of, chain))
     digest = _digest_of(chain[0])
-    return ClientCertificate(digest, anchors_of(chain) - {digest}, *_expiry(chain[:-1] or chain))
+    return ClientCertificate(digest, anchors - {digest}, *_expiry(chain[:-1] or chain))
 
 
 def _expiry(chain: Sequence[Certificate]) -> tuple[float, float]:
-    return min(map(near_expiry_s, chain)), min(cert.not_after_s for cert in chain)
+    return min(cert.near_expiry_s for cert in chain), min(cert.not_after_s for cert in chain)
 
 
 def _parse(der: bytes) -> Certificate | None:

@@ -231,6 +231,20 @@ async def test_a_clients_chain_is_known_after_a_resumption_and_matches_any_trust
         assert (await server.connect(context) != "failed") == is_trusted
 
 
+@pytest.mark.parametrize("is_sent", [True, False])
+async def test_the_root_replaces_a_trusted_intermediate_only_for_a_client_that_sends_it(monkeypatch, is_sent):
+    server, intermediate = Server(monkeypatch), authority("intermediate", NEW_CA)
+    server.renew(trusted=BOTH + intermediate.pem)
+    context = client(OLD_CA.pem, issue("node", intermediate).keystore(*[intermediate] * is_sent))
+    issuers = (await server.connect(context)).client.issuers
+    assert not server.contexts.report.trusted.isdisjoint(issuers)
+
+    server.renew(trusted=BOTH)
+
+    assert (await server.connect(context) != "failed") == is_sent
+    assert (not server.contexts.report.trusted.isdisjoint(issuers)) == is_sent
+
+
 def test_a_report_survives_its_encoding_and_ignores_the_fields_of_later_releases(monkeypatch):
     server = Server(monkeypatch)
     before = CertificateReport.of({"C": server.contexts.report})
