@@ -245,6 +245,15 @@ def test_expiry_is_logged_once_a_day_from_two_weeks_before(tmp_path, keystore):
     assert [levels(day) for day in (100.1, 100.2)] == [[("error", "keystore")], []]
 
 
+def test_a_certificate_for_one_day_is_logged_as_expiring_only_in_its_last_six_hours(tmp_path, keystore):
+    keystore.write_text(issue("node", CA, days=(-0.25, 0.75)).keystore())
+    certificates = controller(tmp_path, {"ssl.keystore.location": keystore})
+
+    logs = [check(certificates, NOW + day * DAY) for day in (0.49, 0.51, 0.7)]
+
+    assert [[line["log_level"] for line in lines] for lines in logs] == [[], ["warning"], []]
+
+
 def test_the_metrics_show_the_certificate_in_use_and_a_rejected_renewal(tmp_path, keystore):
     certificates = controller(tmp_path, {"ssl.keystore.location": keystore})
 
@@ -253,8 +262,8 @@ def test_the_metrics_show_the_certificate_in_use_and_a_rejected_renewal(tmp_path
         check(certificates)
         return [sample.value for sample in certificate_samples(certificates)]
 
-    assert after(EXPIRED) == [NOW + 100 * DAY, NOW + 1000 * DAY, 1]
-    assert after(NEW) == [NOW + 200 * DAY, NOW + 1000 * DAY, 0]
+    assert after(EXPIRED) == [*(NOW + day * DAY for day in (100, 1000, 86, 986)), 1]
+    assert after(NEW) == [*(NOW + day * DAY for day in (200, 1000, 186, 986)), 0]
 
 
 def test_an_unexpected_error_is_logged_once_and_does_not_end_the_node(tmp_path, keystore, monkeypatch):

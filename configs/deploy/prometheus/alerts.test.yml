@@ -450,11 +450,13 @@ tests:
               guide: docs/mixed-quorum.md
               runbook_url: docs/alerts.md#quoratemixedquorumrefused
 
-  # The first certificate expires 14 days and 10 minutes after the start, the second after 10 minutes.
+  # After 10 minutes, the first certificate is near its expiry, and the second has expired.
   - interval: 1m
     input_series:
       - series: quorate_certificate_expiration_timestamp_seconds{job="quorate", instance="a", store="keystore"}
-        values: 1210200x19
+        values: 22200x19
+      - series: quorate_certificate_near_expiry_timestamp_seconds{job="quorate", instance="a", store="keystore"}
+        values: 600x19
     alert_rule_test:
       - {alertname: QuorateCertificateExpiresSoon, eval_time: 9m, exp_alerts: []}
       - {alertname: QuorateCertificateExpired, eval_time: 18m, exp_alerts: []}
@@ -463,7 +465,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a, store: keystore}
             exp_annotations:
-              summary: A certificate expires within 14 days.
+              summary: A certificate has less than 14 days and less than a quarter of its lifetime left.
               cause: The certificate has not been renewed, or the node rejected the renewal.
               fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
                 needed.

@@ -392,10 +392,10 @@ groups:
           runbook_url: docs/alerts.md#quoratemigrationlagging
 
       - alert: QuorateCertificateExpiresSoon
-        expr: quorate_certificate_expiration_timestamp_seconds - time() < 14 * 86400
+        expr: quorate_certificate_near_expiry_timestamp_seconds < time()
         labels: {severity: warning}
         annotations:
-          summary: A certificate expires within 14 days.
+          summary: A certificate has less than 14 days and less than a quarter of its lifetime left.
           cause: The certificate has not been renewed, or the node rejected the renewal.
           fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
             needed.

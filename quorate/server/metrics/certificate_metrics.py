@@ -15,6 +15,12 @@ EXPIRY: Final = gauge(
     unit="seconds",
     labels=("listener", "store"),
 )
+NEAR_EXPIRY: Final = gauge(
+    "certificate_near_expiry_timestamp_seconds",
+    "When that certificate has 14 days or a quarter of its lifetime left, whichever is shorter.",
+    unit="seconds",
+    labels=("listener", "store"),
+)
 RENEWAL_REFUSED: Final = gauge(
     "certificate_renewal_refused",
     "1 while a changed keystore or truststore is rejected and the previous one is in use.",
@@ -28,8 +34,12 @@ class HasCertificates(Protocol):
 
 
 def certificate_samples(certificates: HasCertificates) -> Iterator[Sample]:
-    for listener, contexts in certificates.by_listener.items():
-        for store, certificate in contexts.expiring(wall_ms() / 1000).items():
-            yield EXPIRY.of(certificate.not_after_s, listener, store)
+    expiring = [
+        (certificate, (listener, store))
+        for listener, contexts in certificates.by_listener.items()
+        for store, certificate in contexts.expiring(wall_ms() / 1000).items()
+    ]
+    yield from (EXPIRY.of(certificate.not_after_s, *labels) for certificate, labels in expiring)
+    yield from (NEAR_EXPIRY.of(certificate.near_expiry_s, *labels) for certificate, labels in expiring)
     for listener, contexts in certificates.by_listener.items():
         yield RENEWAL_REFUSED.of(contexts.has_refused_renewal, listener)
