@@ -64,7 +64,7 @@ def findings(evidence: Evidence, now_s: float) -> Iterator[HealthProblem]:
     yield from certain
     yield from _untried_cas(evidence, comparison, certain)
     yield from _unconnected_brokers(evidence)
-    yield from _unfinished_change(comparison.protected)
+    yield from _unfinished_change(evidence, comparison.protected)
     yield from _expiring_brokers(evidence, now_s)
     yield from _unchecked_voters(evidence.unchecked_voters - evidence.refusals.keys())
 
@@ -205,24 +205,29 @@ def _untried_cas(
         ("untried CA", is_outage),
         f"It is unknown whether the CA of {_named('controller', voters)} is trusted by {_named('broker', brokers)}, "
         "which may be fenced after a failover. A Kafka broker reads its truststore only when it starts. To try the CA "
-        f"while this leader runs, use `quorate quorum move-leader {_trial_target(evidence, voters)} --wait`.",
+        f"while this leader runs, {_trial(evidence, min(voters - {evidence.leader_id}, default='ID'))}.",
         is_outage=is_outage,
         conditions=_conditions(ConditionKind.UNTRIED, voters),
     )
 
 
-def _trial_target(evidence: Evidence, voters: Set[int]) -> int | str:
-    return min(voters - {evidence.leader_id}, default="ID")
+def _trial(evidence: Evidence, target: int | str) -> str:
+    """Says how to make the brokers connect again. A single voter cannot move the leadership."""
+    if len(evidence.voters) == 1:
+        return "restart these brokers one at a time"
+    return f"use `quorate quorum move-leader {target} --wait`"
 
 
-def _unfinished_change(brokers_by_voter: Mapping[int, Set[int]]) -> Iterator[HealthProblem]:
+def _unfinished_change(
+    evidence: Evidence, brokers_by_voter: Mapping[int, Set[int]]
+) -> Iterator[HealthProblem]:
     voters, brokers = _involved(brokers_by_voter)
     if voters:
         yield HealthProblem(
             "unfinished change of CA",
             f"The new CA of {_named('controller', voters)} has not been tried by {_named('broker', brokers)} yet. A "
-            "controller can present its former certificate until it restarts. To try the new CA safely, move the "
-            "leadership with `quorate quorum move-leader ID --wait`, and then run `quorate cluster health`.",
+            "controller can present its former certificate until it restarts. To try the new CA safely, "
+            f"{_trial(evidence, 'ID')}, and then run `quorate cluster health`.",
         )
 
 
@@ -241,11 +246,15 @@ def _unconnected_brokers(evidence: Evidence) -> Iterator[HealthProblem]:
 
 
 def _is_changing(evidence: Evidence) -> bool:
-    """Whether a voter has a former certificate, or the voters differ in their CA or their truststore."""
+    """Whether a voter has a former certificate, another truststore than the others, or another CA that is new."""
     for name in evidence.reports[evidence.leader_id].listeners:
-        listeners = _listeners(evidence, name).values()
-        variants = {(listener.current.ca, listener.trusted) for listener in listeners}
-        if len(variants) > 1 or any(listener.former for listener in listeners):
+        listeners = _listeners(evidence, name)
+        cas = {(id, listener.current.ca) for id, listener in listeners.items()}
+        if (
+            any(listener.former for listener in listeners.values())
+            or len({listener.trusted for listener in listeners.values()}) > 1
+            or (len({ca for _, ca in cas}) > 1 and not cas <= evidence.established)
+        ):
             return True
     return False
 

@@ -28,7 +28,7 @@ def stop(id, options=""):
     return f"cluster ok-to-stop --controller {id} {options}"
 
 
-@pytest.mark.parametrize("protocol", ["SSL", "SASL_SSL"])
+@pytest.mark.parametrize("protocol", ["SSL", pytest.param("SASL_SSL", marks=pytest.mark.full)])
 async def test_a_broker_that_lacks_the_new_ca_survives_a_crash_and_blocks_the_controllers_stops(
     tmp_path, monkeypatch, protocol
 ):
@@ -60,6 +60,7 @@ async def test_a_broker_that_lacks_the_new_ca_survives_a_crash_and_blocks_the_co
         assert " CA " not in await quorum.expect(HEALTH, 0)
 
 
+@pytest.mark.full
 async def test_restarted_followers_with_a_new_ca_need_a_trial_before_the_leader_stops(tmp_path, monkeypatch):
     async with running(tmp_path, monkeypatch) as quorum:
         leader, first, second = await quorum.settled()
@@ -120,6 +121,7 @@ async def test_a_follower_that_refuses_the_leaders_new_connections_fails_health_
         await quorum.expect(HEALTH, 0)
 
 
+@pytest.mark.full
 async def test_a_brokers_certificate_warns_before_its_expiry_and_blocks_a_failover_after_it(
     tmp_path, monkeypatch
 ):

@@ -159,6 +159,20 @@ def test_a_broker_that_has_not_reached_a_new_leader_matters_only_if_certificates
     assert verdict([voter("x"), voter("x"), third], unconnected_brokers={7}) == expected
 
 
+def test_a_failover_between_voters_with_a_ca_each_fails_no_check():
+    voters, established = [voter("a"), voter("b"), voter("c")], {(1, "a"), (2, "b"), (3, "c")}
+
+    assert verdict(voters, unconnected_brokers={7}, established=established) == ("", {})
+
+
+@pytest.mark.parametrize("former_dates", [LASTING, NEAR_EXPIRY])
+def test_a_single_voter_is_not_told_to_move_the_leadership(former_dates):
+    (finding,) = findings([voter("yx", former_dates=former_dates)], broker())
+
+    assert "restart these brokers" in finding.text
+    assert "move-leader" not in finding.text
+
+
 def test_the_findings_of_a_thousand_brokers_stay_short():
     handshakes = [
         broker(id=id, issuer="q", is_fallback=id % 2 == 0, dates=(EXPIRED, NEAR_EXPIRY)[id % 3 > 0])
