@@ -33,7 +33,8 @@ from quorate.network.connection import ClientSecurity, Plaintext
 from quorate.network.failures import CallFailed, Failure
 from quorate.network.sides import Side, Sides
 
-_MAX_CONCURRENT_REQUESTS: Final = 100
+_MAX_CONCURRENT_REQUESTS: Final = 32
+"""Each request costs this process a handshake. With more at once, a slow host reports running nodes as timed out."""
 _PER_NODE_MS: Final = 10_000
 _LEADERLESS: Final = (
     "knows no active controller, so this result may lack committed changes: after a restart, a controller shows only "

@@ -101,6 +101,8 @@ async def _missing(
 ) -> tuple[set[tuple[int, str, int]], Mapping[int, DescribeUserScramCredentialsResponse | Failure]]:
     """Returns each broker, user and mechanism that is missing, and the responses if there may be users to lose."""
     stored = await _stored_credentials(reader, quorum)
+    if stored == set():
+        return set(), {}
     responses = await reader.session.call_each(brokers, lambda _: _ALL_USERS)
     known = {id: users for id, response in responses.items() if (users := _credentials(response)) is not None}
     if stored is None and known:

@@ -2,13 +2,19 @@
 
 import shlex
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from quorate.admin.client.brokers import BrokerList
+from quorate.admin.client.configs import node_configs_request
+from quorate.admin.client.min_isr import MIN_ISR
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.reader import ClusterReader
+from quorate.cluster.node_client import API_VERSIONS
 from quorate.local.cluster_files import ClusterSpec
+from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.credentials import (
@@ -21,11 +27,13 @@ from quorate.metadata.records.features import ELR_VERSION
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure, FailureKind
 from quorate.network.sides import Side, Sides
+from quorate.procedures.health import lost_users
 from quorate.procedures.health.causes import Diagnosis
 from quorate.procedures.health.findings import Survey
 from quorate.procedures.health.lost_users import accepts_broker_settings
 from quorate.procedures.health.problems import problems_of
 from quorate.procedures.health.risks import add_risks
+from quorate.procedures.replicas.throttle import RATES
 from tests.cli.command import dev_cluster
 from tests.rigs.waiting import wait_until
 
@@ -94,6 +102,26 @@ async def test_without_the_metadata_the_brokers_are_compared(autojump_clock, res
 
     assert (survey.lost_users, survey.is_complete) == (lost, is_complete)
     assert [problem.kind for problem in problems_of(survey)] == ["users"] * bool(lost)
+
+
+async def test_a_cluster_without_users_gets_one_request_for_versions_and_one_for_configs(monkeypatch):
+    elr = SimpleNamespace(name=ELR_VERSION, max_version_level=1)
+    versions = SimpleNamespace(supported_features=(), finalized_features=[elr])
+    min_isr = SimpleNamespace(name=MIN_ISR, value="2", config_source=ConfigSource.DYNAMIC_DEFAULT_BROKER)
+    configs = SimpleNamespace(results=[SimpleNamespace(resource_name="1", configs=[min_isr])])
+    call_each = AsyncMock(side_effect=[{1: versions}, {1: configs}])
+    monkeypatch.setattr(lost_users, "_stored_credentials", AsyncMock(return_value=set()))
+    probe = BrokerProbe(False, NodeState.RESPONDS, Address("localhost", 1))
+    quorum = QuorumView(cluster_id="c", leader_id=9, leader_epoch=1, high_watermark=1, replicas=())
+    survey = Survey(quorum=quorum, diagnosis=Diagnosis({1: probe}, {}), moves=0)
+    session = SimpleNamespace(call_each=call_each, broker_security=None, sides=None)
+    brokers = AsyncMock(return_value=BrokerList(by_id={}, has_fenced=True))
+
+    await add_risks(SimpleNamespace(session=session, brokers=brokers), survey)
+
+    requests = [call.args[1](1) for call in call_each.await_args_list]
+    assert requests == [API_VERSIONS, node_configs_request(1, *RATES, MIN_ISR)]
+    assert (survey.warnings, survey.is_complete) == ([], True)
 
 
 @pytest.mark.parametrize(("ports", "is_evidence"), [((1,), False), ((1, 2), True), ((), False)])

@@ -17,6 +17,7 @@ from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.kafka import messages
 from tests.e2e.maintenance.runbook import Operator, steps_of
 from tests.rigs.cluster import Cluster, Layout
+from tests.rigs.commands import quorate_async
 from tests.rigs.nodes import Kind
 from tests.rigs.pki import authority, issue
 
@@ -213,7 +214,8 @@ async def test_health_names_a_thousand_brokers_whose_ca_was_removed_too_early(tm
             await cluster.replace(files)
 
         async def health():
-            ran = await cluster.try_quorate("cluster", "health", "--profile", "tls")
+            # Health opens five connections to each broker, and here one process accepts them all.
+            ran = await quorate_async("cluster", "health", "--profile", "tls", within_s=cluster.within_s)
             return (
                 ran if "The truststore of controllers 1, 2, 3 lacks" in " ".join(ran.output.split()) else None
             )
@@ -221,4 +223,5 @@ async def test_health_names_a_thousand_brokers_whose_ca_was_removed_too_early(tm
         ran = await cluster.until(health, "health names all voters")
         assert ran.code == 10
         assert "1009 and 990 more, whose new connections would be rejected" in " ".join(ran.output.split())
+        assert "unreachable" not in ran.output
         print(ran.output)  # noqa: T201
