@@ -13,4 +13,5 @@ watch.py        runs the requests and probes
 `broker_connections` records how the brokers are connected to the leader, and reports those that do not fetch.
 `reconnection` compares their TLS handshakes with the voters' certificates. It takes its evidence from
 `reconnection_watch`, and from `established_cas` which CAs need no proof.
+`refused_stores` reports the voters that have refused to reload their files.
 """

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.findings import HealthProblem
-from quorate.controller.fitness import reconnection
+from quorate.controller.fitness import reconnection, refused_stores
 from quorate.controller.fitness.broker_connections import BrokerConnections
 from quorate.controller.fitness.established_cas import EstablishedCas
 from quorate.controller.fitness.reconnection import BrokerHandshake, Evidence
@@ -72,7 +72,9 @@ class ReconnectionWatch:
         if not own.listeners:
             return
         if node.leads:
-            yield from reconnection.findings(self._evidence(own), node.wall_ms() / 1000)
+            evidence = self._evidence(own)
+            yield from reconnection.findings(evidence, node.wall_ms() / 1000)
+            yield from refused_stores.findings(evidence.reports)
         for id, answer in sorted(peers.answers.items()):
             is_relevant = id in self._voters() if node.leads else id == node.leader.leader_id
             if is_relevant and not answer.certificates.digest and not peers.lacks_certificates_of(id):

@@ -14,6 +14,7 @@ import attrs
 
 MAX_REPORT_BYTES: Final = 20_000
 """A report shares one config value with its node's settings. This is enough for about 600 CAs."""
+MAX_REFUSAL_CHARACTERS: Final = 500
 
 
 class ClientCertificate(NamedTuple):
@@ -44,6 +45,10 @@ class ServerCertificate(NamedTuple):
     expires_s: float
 
 
+def _shortened(refusal: str | None) -> str | None:
+    return None if refusal is None else str(refusal)[:MAX_REFUSAL_CHARACTERS]
+
+
 @attrs.frozen(kw_only=True)
 class ListenerReport:
     """The keystore and the truststore of one listener."""
@@ -56,6 +61,8 @@ class ListenerReport:
     trusted: frozenset[str] | None
     """The anchors that the truststore accepts, or None if the listener uses no truststore."""
     verifies_clients: bool
+    refusal: str | None = attrs.field(default=None, converter=_shortened)
+    """Why the listener has refused the files that a restart would load, or None if it has not."""
 
     def document(self) -> dict[str, Any]:
         return {
@@ -63,6 +70,7 @@ class ListenerReport:
             "anchors": sorted(self.anchors),
             "trusted": None if self.trusted is None else sorted(self.trusted),
             "verifies_clients": self.verifies_clients,
+            "refusal": self.refusal,
         }
 
     @classmethod
@@ -77,6 +85,7 @@ class ListenerReport:
             anchors=frozenset(document["anchors"]),
             trusted=None if document["trusted"] is None else frozenset(document["trusted"]),
             verifies_clients=bool(document["verifies_clients"]),
+            refusal=document.get("refusal"),
         )
 
 

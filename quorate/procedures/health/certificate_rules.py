@@ -3,6 +3,8 @@
 The brokers' connections to the leader may be older than a change of certificates, and the leader's stop ends them. The
 leader compares their handshakes with each voter's certificates (`controller.fitness.reconnection`). These rules apply
 only to controllers, because the restart of a broker is the usual repair.
+
+A voter that has refused its changed keystore or truststore must not stop either, because it may not return.
 """
 
 from collections.abc import Iterator, Set
@@ -23,6 +25,14 @@ def certificate_obstacles(
     """Yields the obstacles to stopping these voters, by the conditions that the leader has `reported` last."""
     down = {voter.id for voter in quorum.voters if voter.state is ReplicaState.DOWN}
     running = {id for id in stopping if id not in down}
+    if refusing := _having(ConditionKind.REFUSED_STORES, running, reported):
+        # It is not lasting, so that --wait outlasts a rotation that writes two files one after the other.
+        yield Obstacle(
+            f"{node_names('controller', refusing)} refused a changed keystore or truststore, "
+            "which a restart would load",
+            f"first correct these files. `quorate cluster health` has the reason. {_OVERRIDE}",
+            voters=refusing,
+        )
     if holders := _having(ConditionKind.KEEPS_NEEDED_CERTIFICATE, running, reported):
         yield Obstacle(
             f"a broker needs the former certificate, which {node_names('controller', holders)} would lose",

@@ -6,7 +6,8 @@ controllers, and damages old snapshots and segments. The checks are:
 
 - Whenever `cluster health` passes, the leader is killed. Another must take over, and no broker may be fenced.
 - Whenever `ok-to-stop` says yes, the node is restarted. The quorum must keep a leader, no other broker may be fenced,
-  and the node must return, unless the operator has given it files that do not fit the other nodes'.
+  and the node must return, unless the operator has given it files that do not fit the other nodes'. That excuses no
+  controller that had refused to reload its files.
 - A correct sequence gets a yes for each stop, its trial of a leader succeeds, and health passes at its end.
 - No node exits, refuses to start, or logs a bug.
 

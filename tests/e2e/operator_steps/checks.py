@@ -117,7 +117,7 @@ class Operator:
             return
         self._counts[f"restart of a {role} {'without' if ran.code else 'after'} a yes"] += 1
         rule = None if ran.code else RESTART_IS_HARMLESS
-        had_joined = cluster.has_joined(host)
+        had_joined, had_refused = cluster.has_joined(host), host.is_voter and host.has_refused_files
         async with self._without_harm(rule, ran, host):
             await host.process.stop(cluster.session_s)
             self._edit(host, step.edit, "at a restart")
@@ -128,8 +128,20 @@ class Operator:
             raise Violation(
                 rule, f"node {host.id} has not returned, although its files fit\n{ran.transcript}"
             )
-        if rule and had_joined and not has_joined:
-            self._counts[f"left out: a {role} did not return with files that do not fit"] += 1
+        if not rule or not had_joined or has_joined:
+            return
+        if had_refused:
+            raise Violation(
+                rule, f"controller {host.id} had refused its files, and has not returned\n{ran.transcript}"
+            )
+        if not host.is_voter:
+            self._counts["left out: a broker did not return with files that do not fit"] += 1
+        elif step.edit.trusts or step.edit.issuer:
+            self._counts["left out: a controller did not return with files that it got after the yes"] += 1
+        else:
+            self._counts[
+                "left out: a controller had loaded its files, but another voter's did not fit them"
+            ] += 1
 
     async def _move_leader(self, step: MoveLeader) -> None:
         timeout_s = self._patience_s if step.must_succeed else self._cluster.session_s

@@ -25,6 +25,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.network.ports import LOOPBACK, HeldPorts
 from quorate.raft.log.layout import segment_base, snapshot_id_of
+from quorate.server.node_certificates import NodeCertificates
 from tests.e2e.operator_steps.one_process import OWN_HOST, run_command
 from tests.e2e.operator_steps.simulated_time import RealTime
 from tests.e2e.operator_steps.steps import VOTERS, Edit, History, Part
@@ -74,6 +75,8 @@ class Host:
     process: NodeTask | nodes.Node = attrs.field(init=False)
     machine: ControllerMachine | None = None
     """The state machine of a controller's latest run."""
+    certificates: NodeCertificates | None = None
+    """The certificates of its latest run, unless it is a Kafka broker."""
     voters_at_start: dict[int, str] = attrs.Factory(dict)
     """The CA of each voter's certificate when this node last started."""
 
@@ -84,6 +87,11 @@ class Host:
     @property
     def config(self) -> pathlib.Path:
         return self.home / "node.properties"
+
+    @property
+    def has_refused_files(self) -> bool:
+        listeners = self.certificates.by_listener.values() if self.certificates else ()
+        return any(contexts.has_refused_renewal for contexts in listeners)
 
     def accepts(self, other: Host) -> bool:
         """Whether each one's truststore has the CA of the other's certificate."""
@@ -249,7 +257,16 @@ class Cluster:
                     cluster._heartbeats[pending.request.broker_id] = epoch
                 super().submit(pending)
 
-        with mock.patch.object(controller_main, "ControllerMachine", ObservedMachine):
+        start = NodeCertificates.start
+
+        async def note_and_start(certificates: NodeCertificates, *args: Any, **options: Any) -> None:
+            _CURRENT_HOST.get().certificates = certificates
+            await start(certificates, *args, **options)
+
+        with (
+            mock.patch.object(controller_main, "ControllerMachine", ObservedMachine),
+            mock.patch.object(NodeCertificates, "start", note_and_start),
+        ):
             yield
 
     def _on_change(self, machine: ControllerMachine) -> None:

@@ -87,6 +87,19 @@ def test_the_leader_may_stop_only_when_the_brokers_lists_lead_to_a_voter_again(t
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("role", [Role.LEADER, Role.FIRST_FOLLOWER])
+def test_a_controller_that_has_refused_its_files_may_stop_only_when_they_fit_again(role, tmp_path):
+    mistake = (Reload(role, Edit(issuer="B")), Restart(role, manner=Manner.OBEYS))
+    repair = (Reload(role, Edit(issuer="A")), Restart(role, manner=Manner.OBEYS))
+
+    result = run_steps((*mistake, Restart(Role.SECOND_FOLLOWER), *repair), tmp_path)
+
+    assert result.failure is None
+    assert result.counts["ok-to-stop of a controller: no"] == 1
+    assert result.counts["ok-to-stop of a controller: yes"] == 2
+
+
+@pytest.mark.slow
 def test_health_fails_as_soon_as_a_restarted_voter_cannot_fetch(tmp_path):
     result = run_steps((Restart(Role.LEADER, Edit(trusts="B")), Health()), tmp_path)
 

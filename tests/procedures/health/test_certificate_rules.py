@@ -34,6 +34,8 @@ def answer(view, stopping):
         ({}, "yes", "yes"),
         ({KEEPS: [1, 2]}, "no", "no"),
         ({KEEPS: [1, 3]}, "no", "yes"),
+        ({ConditionKind.REFUSED_STORES: [1, 3]}, "no for now", "yes"),
+        ({ConditionKind.REFUSED_STORES: [2, 3]}, "yes", "no for now"),
         ({UNTRIED: [2]}, "yes", "yes"),
         ({UNTRIED: [2, 3]}, "unknown", "yes"),
         ({REJECTS: [1, 2]}, "yes", "yes"),
