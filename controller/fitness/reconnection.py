@@ -346,12 +346,14 @@ def _distrusts(listener: ListenerReport, peer: ListenerReport) -> bool:
 
 def _refusals(evidence: Evidence) -> Iterator[HealthProblem]:
     for id, why in sorted(evidence.refusals.items()):
+        # Its files may have been refused or may not fit, which the leader cannot learn without a connection.
+        unchecked = _conditions(ConditionKind.CERTIFICATES_UNCHECKED, evidence.unchecked_voters & {id})
         yield HealthProblem(
             ("refused connection", id),
             f"Controller {evidence.leader_id} cannot open a new connection to controller {id}, so brokers may not be "
             f"able to either. Compare the certificates and credentials of both: {one_line(why).rstrip('.')}.",
             is_outage=True,
-            conditions=_conditions(ConditionKind.REJECTS_BROKERS, [id]),
+            conditions=(*_conditions(ConditionKind.REJECTS_BROKERS, [id]), *unchecked),
         )
 
 

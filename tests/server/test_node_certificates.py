@@ -14,6 +14,7 @@ from quorate.controller.main import run_controller
 from quorate.ensemble.main import running_server
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import ConfigRecord
+from quorate.network.certificate_reports import MAX_REFUSAL_CHARACTERS, CertificateReport
 from quorate.network.security.tls_contexts import TlsContexts
 from quorate.server.config.settings import RawSettings
 from quorate.server.metrics.certificate_metrics import certificate_samples
@@ -179,6 +180,49 @@ def test_a_changed_provider_value_outside_the_stores_needs_a_restart(tmp_path, k
     (tmp_path / "token").write_text("second")
 
     assert [line["keys"] for line in check(certificates)] == [["delegation.token.secret.key"]]
+
+
+def reported_refusal(certificates):
+    check(certificates)
+    return CertificateReport.from_document(certificates.report.document()).listeners["CONTROLLER"].refusal
+
+
+@pytest.mark.parametrize("repair", [OLD, NEW], ids=["former", "new"])
+@pytest.mark.parametrize("mistake", [EXPIRED.keystore(), NEW.pem, None], ids=["expired", "no key", "missing"])
+def test_a_refusal_is_reported_until_the_files_fit(tmp_path, keystore, mistake, repair):
+    certificates = controller(tmp_path, {"ssl.keystore.location": keystore})
+    assert reported_refusal(certificates) is None
+
+    keystore.unlink()
+    if mistake is not None:
+        keystore.write_text(mistake)
+    assert 0 < len(reported_refusal(certificates)) <= MAX_REFUSAL_CHARACTERS
+
+    keystore.write_text(repair.keystore())
+    assert reported_refusal(certificates) is None
+
+
+@pytest.mark.parametrize(
+    ("edit", "is_reported"),
+    [
+        ({"ssl.key.password": "new"}, False),
+        ({"listener.name.controller.ssl.keystore.location": "/etc/other.pem"}, False),
+        ({"super.users": "User:CN=other"}, False),
+        ({"advertised.listeners": "CONTROLLER://other:9093"}, False),
+        ({"quorate.log.level": "debug"}, True),
+    ],
+)
+def test_a_refusal_is_not_reported_if_the_restart_brings_other_settings_for_the_files(
+    tmp_path, keystore, edit, is_reported
+):
+    settings = {"ssl.keystore.location": keystore}
+    certificates = controller(tmp_path, settings)
+    keystore.write_text("unreadable with the present settings")
+    assert reported_refusal(certificates)
+
+    write_config(tmp_path, settings | edit)
+
+    assert bool(reported_refusal(certificates)) == is_reported
 
 
 def test_a_dynamic_config_is_reported_as_having_no_effect(tmp_path, keystore):

@@ -146,7 +146,9 @@ def test_a_refused_connection_fails_and_a_pending_report_warns():
     voters = [voter("x")] * 3
 
     assert verdict(voters, unchecked_voters={2}) == ("warns", {UNCHECKED: {2}})
-    assert verdict(voters, unchecked_voters={2}, refusals={2: "no"}) == ("fails", {REJECTS: {2}})
+    assert verdict(voters, refusals={2: "no"}) == ("fails", {REJECTS: {2}})
+    both = verdict(voters, unchecked_voters={2}, refusals={2: "no"})
+    assert both == ("fails", {REJECTS: {2}, UNCHECKED: {2}})
 
 
 @pytest.mark.parametrize(

@@ -158,6 +158,11 @@ class TlsQuorum:
         ran = await trio.to_thread.run_sync(call_main, *line.split(), *options)
         return ran.code, " ".join(ran.output.split())
 
+    async def through_broker(self, line):
+        """Runs a command without the controllers' client settings. Returns its exit code."""
+        options = ("--bootstrap", self._addresses[BROKER], "--timeout", 90)
+        return (await trio.to_thread.run_sync(call_main, *line.split(), *options)).code
+
     async def expect(self, line, code, text=""):
         """Runs a command, which must exit with this code and print this text. Returns its output."""
         actual, output = await self.command(line)

@@ -100,6 +100,17 @@ def test_a_controller_that_has_refused_its_files_may_stop_only_when_they_fit_aga
 
 
 @pytest.mark.slow
+def test_a_follower_gets_no_yes_while_the_leader_cannot_ask_it_for_its_changed_files(tmp_path):
+    follower = Role.FIRST_FOLLOWER
+    adopted, refused = Reload(follower, Edit(trusts="B", issuer="B")), Reload(follower, Edit(issuer="A"))
+
+    result = run_steps((adopted, refused, Restart(follower, manner=Manner.OBEYS)), tmp_path)
+
+    assert result.failure is None
+    assert result.counts["ok-to-stop of a controller: cannot tell"] == 1
+
+
+@pytest.mark.slow
 def test_health_fails_as_soon_as_a_restarted_voter_cannot_fetch(tmp_path):
     result = run_steps((Restart(Role.LEADER, Edit(trusts="B")), Health()), tmp_path)
 
