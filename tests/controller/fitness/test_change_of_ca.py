@@ -113,7 +113,8 @@ async def test_a_follower_that_refuses_the_leaders_new_connections_fails_health_
         leader, follower, _ = await quorum.settled()
         await quorum.restart(follower, key=issue("node", OLD_CA, host="127.0.0.2").keystore())
         await soon(quorum.watches[leader].mixed.peers.refusals)
-        await quorum.expect(HEALTH, NO, f"cannot open a new connection to controller {follower}")
+        # The command would end with the same TLS error if it tried that follower first.
+        await quorum.expect(HEALTH, NO, f"cannot open a new connection to controller {follower}", at=leader)
 
         await quorum.reload([follower], key=issue("node", OLD_CA).keystore())
         await soon(lambda: not quorum.watches[leader].mixed.peers.refusals())

@@ -148,10 +148,10 @@ class TlsQuorum:
         leader = await soon(self._settled_leader)
         return leader, *(id for id in VOTERS if id != leader)
 
-    async def command(self, line):
-        """Returns the exit code, and the output as one line."""
+    async def command(self, line, at=None):
+        """Returns the exit code, and the output as one line. `at` is a voter to name as the only bootstrap server."""
         options = (
-            *("--bootstrap", self._bootstrap, "--timeout", 90),
+            *("--bootstrap", self._addresses[at] if at else self._bootstrap, "--timeout", 90),
             *("--command-config", self._directory / "admin.properties"),
             *("--broker-command-config", self._directory / "plain.properties"),
         )
@@ -163,9 +163,9 @@ class TlsQuorum:
         options = ("--bootstrap", self._addresses[BROKER], "--timeout", 90)
         return (await trio.to_thread.run_sync(call_main, *line.split(), *options)).code
 
-    async def expect(self, line, code, text=""):
+    async def expect(self, line, code, text="", at=None):
         """Runs a command, which must exit with this code and print this text. Returns its output."""
-        actual, output = await self.command(line)
+        actual, output = await self.command(line, at)
         assert (actual, text in output) == (code, True), output
         return output
 
