@@ -34,7 +34,8 @@ def _contains(source: str, message: str) -> bool:
 def test_every_quoted_message_exists_in_the_source() -> None:
     page = (ROOT / "docs/troubleshooting.md").read_text()
     tables = "".join(re.findall(r"^\| message \|.*\n((?:\|.*\n)+)", page, re.MULTILINE))
-    messages = re.findall(r"^\| `?(.+?)`? \|", tables, re.MULTILINE)
+    cells = re.findall(r"^\| `?(.+?)`? \|", tables, re.MULTILINE)
+    messages = [message for cell in cells for message in cell.split("`, `")]
     sources = [path.read_text() for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
     assert messages
     assert [

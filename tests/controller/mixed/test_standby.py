@@ -89,9 +89,9 @@ async def test_a_standby_of_a_static_quorum_asks_a_leader_that_its_log_does_not_
     asked_ids = []
     ask = peer_settings.ask_controller
 
-    async def note_and_ask(config, endpoint, key, *arguments):
+    async def note_and_ask(config, endpoint, key, *arguments, **options):
         asked_ids.append(key.id)
-        return await ask(config, endpoint, key, *arguments)
+        return await ask(config, endpoint, key, *arguments, **options)
 
     def faults():
         return [line for line in lines if line["event"] == "unexpected error"]

@@ -222,6 +222,7 @@ RULES = {
 OF_THE_LOG = {"IPv6 host of an ACL": "acl-host", "SCRAM names and passwords": "scram-name"}
 WITHOUT_COMPARISON = {
     "`super.users` and `allow.everyone.if.no.acl.found` in DescribeConfigs": "no setting changes it",
+    "a client that rejects a controller's reloaded certificate": "no setting changes it, and it admits nobody else",
     "SCRAM between voters": "the finding scram-login judges the controller's own login",
     "SCRAM credential with an empty salt or salted password": "it rejects a request, whatever the settings",
     "other requests during reauthentication": "no setting changes it; the sessions' lifetime is compared",
