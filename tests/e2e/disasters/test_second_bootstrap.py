@@ -109,9 +109,10 @@ class BootstrappedCluster(KafkaCluster):
             await self.quorate("storage", "set-aside", voter.files.config)
         for voter in self.voters:
             await voter.start()
-        first, *others = self.voters
-        vetoes = [f"{voter.place.advertised} has .set-aside-1" for voter in others]
-        await self.until(lambda: all(map(first.has_logged, vetoes)), "the controllers veto a bootstrap")
+        await self.until(
+            lambda: all(voter.has_logged("this controller has .set-aside-1") for voter in self.voters),
+            "the controllers veto a bootstrap",
+        )
         for voter in self.voters:
             await voter.crash()
             assert not (voter.files.data / "meta.properties").exists()
