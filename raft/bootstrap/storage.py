@@ -11,8 +11,7 @@ votes (`open_directory`), so a directory that loses its log afterwards never get
 With controller.quorum.voters, the operator formats the directory, and the same command serves a new cluster and a lost
 disk. The result is a static voter's directory, whose first start asks the peers what it is. It may create a quorum only
 if a plain format has left the marker `may_create_quorum`. A decision for a dynamic quorum takes effect with one file:
-the first snapshot, or `JOINS`. From then on the marker is void, and the next write removes it. Release 0.9.0 ignores
-the marker, and starts a static voter, which also voids it.
+the first snapshot, or `JOINS`. From then on the marker is void, and the next write removes it.
 """
 
 import contextlib

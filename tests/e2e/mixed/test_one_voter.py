@@ -113,7 +113,9 @@ async def die_with_a_write(quorum: OneVoter, leader: Node, successor: Node) -> s
 
 
 def is_on_disk(node: Node, name: str) -> bool:
-    return any(name.encode() in segment.read_bytes() for segment in node.files.data.rglob("*.log"))
+    """Ignores the copy that a Quorate voter saves of the records that it truncates."""
+    segments = (path for path in node.files.data.rglob("*.log") if ".discarded" not in path.parts)
+    return any(name.encode() in segment.read_bytes() for segment in segments)
 
 
 async def test_each_kind_truncates_its_tail_for_a_leader_of_the_other(tmp_path: pathlib.Path) -> None:
