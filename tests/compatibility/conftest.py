@@ -12,7 +12,7 @@ from tests.compatibility.releases import COMMITS, PREVIOUS, extract
 from tests.e2e.conftest import needs
 
 _ONLY_IN_FULL_RUNS: Final = ("0.6.0", "0.7.0", "0.8.0", "0.9.0")
-"""The archives of 0.10.0 have the same formats, so CI starts nodes only on those. It still reads all of them offline."""
+"""The archives of 0.10.0 have the same formats, so CI starts nodes only on those. It reads all of them offline."""
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
