@@ -17,6 +17,7 @@ A start needs only the newest snapshot and the log after it, so one rule covers 
 the next intact batch or segment, provided that this is not beyond the newest snapshot's end. The log then begins at
 the first intact snapshot from there on. No file is changed for that, so each later start comes to the same result.
 The node sets aside what it has left out once it has loaded the snapshot (`Log.set_aside_damaged`).
+Damage that reaches the end of the log is never skipped: a bound can be out of date, so nothing shows where it ended.
 """
 
 from pathlib import Path
@@ -363,15 +364,6 @@ class _Surveyor:
         self._raise_flushed_bound(mark, f"the file {FLUSHED}")
         if not self._segments and newest is not None:
             self._history.on_reset(newest.offset)
-        if (
-            self._history.end_offset < self._flushed_to == self._replayed_from
-            and not self._has_batches_after_stop
-        ):
-            # The damage reaches the log's end, and so does the snapshot. Recovery begins a new segment there.
-            # A lower bound would be out of date, so it could not show that no records followed the snapshot.
-            last = self._segments[-1]
-            stop = self._stop or (last, last.size, "records that had been flushed are missing")
-            self._resume_at(self._replayed_from, stop, kept_segments=0)
         end = self._history.end_offset
         if self._flushed_to > end:
             self._refuse_lost(end)

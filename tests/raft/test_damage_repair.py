@@ -187,6 +187,23 @@ async def test_a_node_replaces_its_truncated_newest_snapshot_and_can_restart(
         assert (report.snapshots, report.damage) == ((OLDER, point(13, 2)), ())
 
 
+async def test_retention_keeps_the_log_that_a_damaged_snapshot_would_replace(tmp_path: Path) -> None:
+    prepare(tmp_path)
+    async with leading(tmp_path) as node:
+        os.truncate(tmp_path / snapshot_name(NEWEST), 100)
+        node.log.check_files()
+        node._retention_limits = attrs.evolve(node._retention_limits, max_bytes=0)
+        start, events = node.log_state.start, []
+        node.submit, submit = events.append, node.submit
+
+        node.check_retention()
+
+        node.submit = submit
+        assert (start, events) == (0, [])
+        await fetch(node, 0)
+        await until(lambda: node.log_state.start > NEWEST.offset)
+
+
 async def test_a_leader_replaces_a_snapshot_that_it_cannot_convert_for_a_kafka_broker(tmp_path: Path) -> None:
     prepare(tmp_path)
     async with leading(tmp_path) as node, trio.open_nursery() as nursery:

@@ -267,7 +267,8 @@ def _write_files(
     for index, batch in enumerate(everything(log)):
         if index and index % batches_per_segment == 0:
             segment = Segment.open(files, _PATH, batch.base_offset, "new")
-        kind = OLD_RECORD if batch.end_offset <= newest.offset else NEEDED_RECORD
+        is_last = batch.end_offset == summary.end.offset  # only it shows where the log ends
+        kind = OLD_RECORD if batch.end_offset <= newest.offset and not is_last else NEEDED_RECORD
         places.setdefault(kind, []).append(
             (segment.path.name, segment.size, segment.size + PREFIX_BYTES + len(batch.data))
         )

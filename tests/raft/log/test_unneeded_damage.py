@@ -146,33 +146,21 @@ def test_only_segments_without_later_records_are_set_aside(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("is_zeroed", [False, True])
-def test_damage_in_the_last_batch_is_skipped_if_the_snapshot_ends_with_it(
-    tmp_path: Path, is_zeroed: bool
-) -> None:
-    fill(open_log(tmp_path)[0], end=12)
-    overwrite(segment(tmp_path), position_of(10), bytes(200) if is_zeroed else b"junk")
-    before = contents(tmp_path)
-    open_log(tmp_path)[0].close()
-    assert contents(tmp_path) == {**before, segment(tmp_path, 12).name: b""}
-
-    with closing(open_log(tmp_path)[0]) as log:
-        assert log.summary().end == NEWEST
-        log.append(BATCHES[6:], Offset(12))
-        log.flush()
-        log.set_aside_damaged()
-    log, report = open_log(tmp_path)
-    with closing(log):
-        assert (everything(log), report.damage) == (BATCHES[6:], ())
-
-
-def test_damage_up_to_the_end_of_the_log_is_refused_if_the_flushed_mark_is_out_of_date(
-    tmp_path: Path,
+@pytest.mark.parametrize("flushed_mark", [11, 12], ids=["before the snapshot", "at the snapshot"])
+def test_damage_from_before_the_snapshot_to_the_end_of_the_log_is_refused(
+    tmp_path: Path, flushed_mark: int, is_zeroed: bool
 ) -> None:
     fill(open_log(tmp_path)[0])
-    mark(tmp_path, 10)  # a power failure has lost its later updates
-    os.truncate(segment(tmp_path), position_of(8))
+    mark(tmp_path, flushed_mark)  # a power failure has lost its later updates
+    if is_zeroed:
+        overwrite(segment(tmp_path), position_of(10), bytes(position_of(20) - position_of(10)))
+    else:
+        os.truncate(segment(tmp_path), position_of(10))
+    before = contents(tmp_path)
+
     with pytest.raises(CorruptLog, match="may have lost acknowledged data"):
         open_log(tmp_path)
+    assert contents(tmp_path) == before
 
 
 def test_a_log_with_skipped_damage_can_be_truncated_to_its_start_and_continued(tmp_path: Path) -> None:
@@ -198,7 +186,7 @@ def test_retention_can_delete_an_active_segment_that_has_damage(tmp_path: Path) 
     assert not segment(tmp_path).exists()
 
 
-@pytest.mark.parametrize("end", [12, 20])
+@pytest.mark.parametrize("end", [14, 20])
 def test_a_crash_at_any_step_of_a_start_with_damage_loses_nothing(end: int) -> None:
     directory = Path("/node")
     for stop in range(1, 200):
