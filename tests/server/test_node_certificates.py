@@ -207,8 +207,10 @@ def test_a_refusal_is_reported_until_the_files_fit(tmp_path, keystore, mistake, 
     [
         ({"ssl.key.password": "new"}, False),
         ({"listener.name.controller.ssl.keystore.location": "/etc/other.pem"}, False),
-        ({"super.users": "User:CN=other"}, False),
-        ({"advertised.listeners": "CONTROLLER://other:9093"}, False),
+        ({"listener.name.other.ssl.keystore.location": "/etc/other.pem"}, True),
+        ({"ssl.enabled.protocols": "TLSv1.3"}, True),
+        ({"super.users": "User:CN=other"}, True),
+        ({"advertised.listeners": "CONTROLLER://other:9093"}, True),
         ({"quorate.log.level": "debug"}, True),
     ],
 )
@@ -221,6 +223,22 @@ def test_a_refusal_is_not_reported_if_the_restart_brings_other_settings_for_the_
     assert reported_refusal(certificates)
 
     write_config(tmp_path, settings | edit)
+
+    assert bool(reported_refusal(certificates)) == is_reported
+
+
+@pytest.mark.parametrize(
+    ("days", "is_reported"), [((-1, 100), False), ((-5, -1), True)], ids=["valid", "expired"]
+)
+def test_a_new_advertised_host_excuses_only_a_certificate_that_has_no_other_fault(
+    tmp_path, keystore, days, is_reported
+):
+    settings = {"ssl.keystore.location": keystore}
+    certificates = controller(tmp_path, settings)
+    keystore.write_text(issue("node", CA, days=days, host="127.0.0.2").keystore())
+    assert reported_refusal(certificates)
+
+    write_config(tmp_path, settings | {"advertised.listeners": "CONTROLLER://127.0.0.2:9093"})
 
     assert bool(reported_refusal(certificates)) == is_reported
 

@@ -30,7 +30,8 @@ def certificate_obstacles(
         yield Obstacle(
             f"{node_names('controller', refusing)} refused a changed keystore or truststore, "
             "which a restart would load",
-            f"first correct these files. `quorate cluster health` has the reason. {_OVERRIDE}",
+            "first correct these files. `quorate cluster health` has the reason. If they only need a password from "
+            "a variable that the restart changes, or in an emergency, add --ignore-certificates",
             voters=refusing,
         )
     if holders := _having(ConditionKind.KEEPS_NEEDED_CERTIFICATE, running, reported):
