@@ -138,9 +138,12 @@ def pending_imports(loaded: list[str]) -> set[tuple[str, str]]:
 def test_a_started_node_has_imported_what_it_may_need_in_an_incident(main: str) -> None:
     started, with_settings = run(_STARTING_NODE, f"quorate.{main}", *sorted(_WITH_SETTINGS))
 
-    # Only a node with TLS reads stores, and one of the modules for that setting imports their decoder.
-    tls = "quorate.network.security.tls", "quorate.network.security.store_decoding"
-    assert pending_imports(started) <= {tls}
+    # Only a node with TLS reads stores and certificates, and one of the modules for that setting imports these.
+    tls = {
+        ("quorate.network.security.tls", "quorate.network.security.store_decoding"),
+        ("quorate.network.security.listener_security", "quorate.network.security.trust_anchors"),
+    }
+    assert pending_imports(started) <= tls
     assert pending_imports(with_settings) == set()
     assert {
         "kio.schema.vote.v0.request",
