@@ -26,10 +26,9 @@ from quorate.network.connection import ClientSecurity, Connection, negotiate
 from quorate.network.failures import CallFailed, ConnectFailed, FailureKind
 from quorate.network.hosts import MAX_HOSTS, connect_to_host
 from quorate.raft.bootstrap.machine import Answers, Query
-from quorate.raft.bootstrap.remedies import ALLOW_VOTERS
+from quorate.raft.bootstrap.remedies import ALLOW_VOTERS, new_cluster_advice
 from quorate.raft.bootstrap.reports import Report, State, parse_voters
 from quorate.raft.core.election_state import NOT_BEGUN
-from quorate.raft.log.errors import new_cluster_advice
 from quorate.raft.log.initial_voters import InitialVoter
 from quorate.server import sentences_of_0_10
 

@@ -31,9 +31,10 @@ from quorate.metadata.records.features import default_features, format_records, 
 from quorate.network.addresses import is_wildcard
 from quorate.network.background import background_tasks
 from quorate.raft.bootstrap.machine import ASK_AGAIN, Answers, Bootstrap, Format, Query, Wait
+from quorate.raft.bootstrap.remedies import new_cluster_advice
 from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, Report, State
 from quorate.raft.bootstrap.storage import BootstrapDirectory
-from quorate.raft.log.errors import FormatRefused, new_cluster_advice
+from quorate.raft.log.errors import FormatRefused
 from quorate.raft.log.identity import DirectoryLock, MetaProperties
 from quorate.raft.log.initial_voters import own_entry
 from quorate.server.node_certificates import NodeCertificates

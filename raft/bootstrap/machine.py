@@ -28,7 +28,12 @@ import attrs
 
 from quorate.metadata.ids import NodeId, is_quorum_of, random_uuid, uuid_to_text
 from quorate.network.addresses import Address
-from quorate.raft.bootstrap.remedies import SAME_RELEASE, correct_and_restart, format_again
+from quorate.raft.bootstrap.remedies import (
+    SAME_RELEASE,
+    correct_and_restart,
+    format_again,
+    new_cluster_advice,
+)
 from quorate.raft.bootstrap.reports import (
     CLUSTER_ID_KEY,
     STATIC_VOTERS_KEY,
@@ -38,7 +43,6 @@ from quorate.raft.bootstrap.reports import (
     State,
 )
 from quorate.raft.bootstrap.rules import majority_quorum, why_not_create
-from quorate.raft.log.errors import new_cluster_advice
 from quorate.raft.log.initial_voters import InitialVoter
 
 Answers = Mapping[Address, Report | str]

@@ -16,6 +16,14 @@ ALLOW_VOTERS: Final = (
 )
 
 
+def new_cluster_advice(how_to_create: str) -> str:
+    """Returns advice to create a quorum, after its precondition: a lost disk looks just like a new one."""
+    return (
+        "if the cluster has run before, start its voters on their data, or recover the quorum if that is lost "
+        f"(docs/recovery.md). Only if the cluster has never run: {how_to_create}"
+    )
+
+
 def correct_and_restart(correction: str) -> str:
     return f"stop all controllers, {correction}, and start them again"
 

@@ -35,7 +35,7 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.records.declare import DataRecord
 from quorate.raft.bootstrap.machine import Format
-from quorate.raft.bootstrap.remedies import format_again
+from quorate.raft.bootstrap.remedies import format_again, new_cluster_advice
 from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY, ListedVoter, Report, State
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log import layout
@@ -53,7 +53,6 @@ from quorate.raft.log.errors import (
     NotFormatted,
     QuorumStateRefused,
     StorageRefused,
-    new_cluster_advice,
 )
 from quorate.raft.log.identity import DirectoryLock, MetaProperties, check_identity, read_meta
 from quorate.raft.log.quorum_state_file import QuorumStateFile

@@ -41,14 +41,6 @@ _REPLACE_MEMBER: str = (
 )
 
 
-def new_cluster_advice(how_to_create: str) -> str:
-    """Returns advice to create a quorum, after its precondition: a lost disk looks just like a new one."""
-    return (
-        "if the cluster has run before, start its voters on their data, or recover the quorum if that is lost "
-        f"(docs/recovery.md). Only if the cluster has never run: {how_to_create}"
-    )
-
-
 class StorageRefused(ExplainedError):
     """Raised when a directory or a file cannot be used. It always says what, where, why and what to do."""
 

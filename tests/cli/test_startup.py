@@ -50,7 +50,7 @@ def _packages(modules: list[str]) -> set[str]:
         (("--help",), 0, _PARSER, 23),
         (("storage", "random-uuid"), 0, _PARSER, 30),
         (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 104),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 106),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 108),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

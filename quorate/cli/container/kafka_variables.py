@@ -22,8 +22,8 @@ from quorate.controller.config import KAFKA_IMAGE_CLUSTER_ID, ControllerConfig
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.configs.keys import base_name
 from quorate.network.addresses import canonical_voters
+from quorate.raft.bootstrap.remedies import new_cluster_advice
 from quorate.raft.bootstrap.reports import CLUSTER_ID_KEY
-from quorate.raft.log.errors import new_cluster_advice
 from quorate.server.config import jaas_file
 from quorate.server.config.node_checks import process_roles
 from quorate.server.config.settings import (

@@ -53,8 +53,8 @@ from quorate.metadata.records.features import (
     parse_metadata_version,
     release_name,
 )
+from quorate.raft.bootstrap.remedies import new_cluster_advice
 from quorate.raft.log.directory import FormatPlan, Formatted, Quorum, format_directory
-from quorate.raft.log.errors import new_cluster_advice
 from quorate.raft.log.layout import META_PROPERTIES
 from quorate.server.config.node import NodeConfig
 
