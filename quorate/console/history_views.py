@@ -2,6 +2,7 @@
 timeline of partition health, and the quorum's leader elections (pure).
 """
 
+import bisect
 import itertools
 from collections.abc import Container, Iterator, Sequence
 from typing import Final
@@ -47,14 +48,17 @@ class Filter(Selection):
         )
 
     def select(self, changes: Sequence[Change]) -> list[Change]:
-        """Returns the changes of a batch that match. A topic filter puts the broker changes that explain them
-        first.
+        """Returns the changes of a batch that match, and the broker changes that have caused those of partitions.
+
+        The kind applies last, so each kind lists exactly its part of what is listed without one.
         """
-        selected = list(filter(self.accepts, changes))
-        if not selected or not self.topic or self.kind:
-            return selected
-        brokers = {broker for change in selected for broker in change.brokers}
-        return [change for change in changes if change.kind == "broker" and change.key in brokers] + selected
+        if not any(change.kind == "broker" for change in changes):
+            return list(filter(self.accepts, changes))
+        matches = attrs.evolve(self, kind="").accepts
+        effects = (change for change in changes if change.kind == "partition" and matches(change))
+        causes = {("broker", broker) for change in effects for broker in change.brokers}
+        of_kind = (change for change in changes if self.kind in ("", change.kind))
+        return [change for change in of_kind if (change.kind, change.key) in causes or matches(change)]
 
 
 def _topics_containing(steps: Sequence[Step], text: str) -> list[str]:
@@ -150,7 +154,10 @@ def compare(query: Query) -> Document:
     about_topic = attrs.evolve(change_filter, broker=None, kind="", problems=False).accepts
     between = window.steps[first + 1 : last + 1]
     subjects = {
-        (change.kind, change.key) for step in between for change in step.changes if about_topic(change)
+        (change.kind, change.key)
+        for step in between
+        for change in step.changes
+        if change.kind == "broker" or about_topic(change)
     }
     selected = change_filter.select(changes_between(before.state, after.state, subjects))
     shown, page = query.page(selected)
@@ -171,21 +178,23 @@ def timeline(query: Query) -> Document:
     window, topic = query.window, query.text("topic")
     topic = topic if Filter.of(query).exact else ""
     start, span = window.start_ms, window.end_ms - window.start_ms
-    buckets, first = [], 0
-    for number in range(1, _BUCKETS + 1):
-        end = start + span * number // _BUCKETS
-        last = max(first, window.index_at(f"t{end}"))  # a wrong clock may have stamped an earlier step
+    ends = [start + span * number // _BUCKETS for number in range(1, _BUCKETS + 1)]
+    # Each step counts at its own time, so a wrong clock moves no other step.
+    stamped: list[list[Step]] = [[] for _ in ends]
+    for step in window.steps[1:]:
+        stamped[min(bisect.bisect_left(ends, step.time_ms), _BUCKETS - 1)].append(step)
+    buckets, final = [], window.steps[0]
+    for end, steps in zip(ends, stamped, strict=True):
         worst, offset = max(
             (step.state.health_of(topic) if topic else step.state.health, step.last)
-            for step in window.steps[first : last + 1]
+            for step in (final, *steps)
         )
-        final = window.steps[last]
+        final = steps[-1] if steps else final
         absent = topic and not any(worst) and not final.state.image.topics.by_name(topic)
         # A click must not miss a short outage.
         moment = f"t{end}" if offset == final.last else moment_of_step(window.steps, offset)
         tone = "" if absent else worst.tone
-        buckets.append({"end": end, "batches": last - first, "tone": tone, "moment": moment})
-        first = last
+        buckets.append({"end": end, "batches": len(steps), "tone": tone, "moment": moment})
     # The state before a change is named after that change, because the previous one may be hours older.
     step = window.steps[min(query.index + query.is_before_change, len(window.steps) - 1)]
     offset = step.first if query.is_before_change else step.last

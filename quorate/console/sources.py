@@ -8,6 +8,7 @@ For a running cluster, it also samples the quorum's status. Replay runs in a thr
 """
 
 import abc
+import functools
 import itertools
 import pathlib
 from collections import deque
@@ -70,9 +71,10 @@ _SNAPSHOT_QUERY_S: Final = 3.0
 class HistorySource(abc.ABC):
     """A history and the status of its reader. After an error, what was read stays on the page."""
 
-    def __init__(self, name: str, budget_bytes: int, warn: Warn) -> None:
+    def __init__(self, name: str, budget_bytes: int, warn: Warn, *, is_live: bool) -> None:
         self.name = name
-        self._whole = History(budget_bytes, hides_token_acls=True)
+        self._new_history = functools.partial(History, is_current=is_live, hides_token_acls=True)
+        self._whole = self._new_history(budget_bytes)
         self.history = self._whole
         """The history that the page shows."""
         self.loading = True
@@ -110,7 +112,7 @@ class HistorySource(abc.ABC):
             is_usable = await self._read_from_oldest()
             self._reading_partial.cancel()
         if not is_usable:
-            self._whole, self._bytes_read = History(self._whole.budget_bytes, hides_token_acls=True), 0
+            self._whole, self._bytes_read = self._new_history(self._whole.budget_bytes), 0
             try:
                 await self._read(from_newest=True)
             except Exception as error:  # noqa: BLE001 - the page shows it
@@ -165,9 +167,7 @@ class HistorySource(abc.ABC):
             task_status.started()
 
     def _begin_partial(self) -> History:
-        self.history = History(
-            self._whole.budget_bytes // _PARTIAL_BUDGET_DIVISOR, is_partial=True, hides_token_acls=True
-        )
+        self.history = self._new_history(self._whole.budget_bytes // _PARTIAL_BUDGET_DIVISOR, is_partial=True)
         return self.history
 
     def _show_whole(self) -> None:
@@ -225,7 +225,7 @@ class StoredSource(HistorySource):
     """A source that reads a metadata directory or a backup once."""
 
     def __init__(self, path: pathlib.Path, budget_bytes: int, warn: Warn = ignore) -> None:
-        super().__init__(str(path), budget_bytes, warn)
+        super().__init__(str(path), budget_bytes, warn, is_live=False)
         self._log = StoredLog.at(path)
         self._facts = {"live": False, "kafka": self._log.is_kafka, "cluster_id": self._log.cluster_id}
         self._size = max(1, self._log.size)
@@ -272,7 +272,9 @@ class LiveSource(HistorySource):
     """A source that follows a running cluster's log, and samples the quorum's status."""
 
     def __init__(self, session: Session, budget_bytes: int) -> None:
-        super().__init__(",".join(map(str, session.servers)), budget_bytes, session.reporter.warn)
+        super().__init__(
+            ",".join(map(str, session.servers)), budget_bytes, session.reporter.warn, is_live=True
+        )
         self._session = session
         self._log = LiveLog(session, oldest=True)
         self._quorum: Document = {}

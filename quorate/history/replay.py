@@ -8,7 +8,6 @@ One thread may add batches while others read a `Window`.
 import bisect
 import contextlib
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence, Set
-from functools import cached_property
 from typing import Final
 
 import attrs
@@ -18,6 +17,7 @@ from quorate.history.changes import Change, changes_between, topic_of
 from quorate.history.memory import unshared_bytes
 from quorate.history.state import Quorum, State, advance, first_state
 from quorate.history.subjects import Subject, names_token
+from quorate.history.times import Tick, TickKind, TimeFinder, Wording, follows_steadily, snapshot_tick
 from quorate.metadata import records as r
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import CannotReplay, record_type_of
@@ -37,8 +37,13 @@ from quorate.metadata.records.redaction import redacted_id, without_secrets
 _Records = Sequence[tuple[int, r.AnyRecord | Run]]
 """Records with their offsets. A run of partition records has the offset of its first."""
 
-_STEP_BYTES: Final = 300
-"""The size of a `Step` without its state and its changes."""
+_STEP_BYTES: Final = 500
+"""The size of a `Step` with its ticks, but without its state and its changes."""
+_MAX_EXTRA_TICKS: Final = 2_000
+"""A step has up to two ticks. This many more are kept for the jumps of the clock between steps."""
+_MAX_TIME_MS: Final = 253_370_764_800_000
+"""The year 9999, after which a time cannot be formatted."""
+_WORDING: Final = Wording(offset="offset", backup="`quorate console -d FILE`")
 
 
 @attrs.frozen(kw_only=True)
@@ -60,7 +65,7 @@ class Step:
     """The time since the batch before, which may have changed nothing."""
 
 
-@attrs.frozen(slots=False)
+@attrs.frozen
 class Window:
     """An immutable view of the history. The first step is only a state, because its changes are no longer known."""
 
@@ -69,29 +74,34 @@ class Window:
     end_ms: int
     is_partial: bool = False
     """Whether earlier steps are still loading."""
+    ticks: Sequence[Tick] = ()
+    """The times of the log, including those of batches that have changed nothing."""
+    is_current: bool = True
+    """Whether the log is that of a running cluster, which has not changed since its end."""
 
     @property
     def start_ms(self) -> int:
         return min(next((step.time_ms for step in self.steps if step.time_ms > 0), 0), self.end_ms)
 
-    @cached_property
-    def _by_time(self) -> list[tuple[int, int]]:
-        """The time and index of each step, and of the log's end. Sorted, so that a wrong clock hides no other step."""
-        times = [(step.time_ms, index) for index, step in enumerate(self.steps)]
-        return sorted([*times, (self.end_ms, len(self.steps) - 1)])
-
     def _index_at_time(self, time_ms: int) -> int:
         """Returns the index of the step in effect at this time, or -1 for a time before all steps."""
-        if time_ms > self._by_time[-1][0]:
-            return len(self.steps) - 1
-        position = bisect.bisect_right(self._by_time, (time_ms, len(self.steps)))
-        return self._by_time[position - 1][1] if position else -1
+        steps = self.steps
+        finder = TimeFinder(time_ms, lambda tick: steps[_index_at_offset(steps, tick.offset)].state.image)
+        for tick in self.ticks:
+            is_retained = steps[0].batch_last <= tick.offset <= self.end_offset
+            if is_retained and not finder.take(tick):
+                break
+        state = finder.state(_WORDING, is_current=self.is_current)
+        return _index_at_offset(steps, state.tick.offset) if state else -1
 
     def index_at(self, moment: str) -> int:
         """Returns the index of the step in effect at an offset ("120"), a time ("t" and ms), or the log's end ("").
 
         An offset inside a batch means the state before that batch. The page's links can name one step of a batch, by
         "s" and one of its offsets.
+
+        Raises:
+            Refused: the moment is outside the history, or the log has no single state for it.
         """
         if not moment:
             return len(self.steps) - 1
@@ -100,6 +110,8 @@ class Window:
             number = int(moment[1:] if is_time or is_step else moment)
         except ValueError:
             raise WrongUsage(f"{moment!r} is neither an offset nor a time.") from None
+        if is_time and number > _MAX_TIME_MS:
+            raise WrongUsage(f"{moment!r} is too far in the future.")
         if not is_time and number > self.end_offset:
             raise Refused(f"The log has no offset {number}.", why=f"it ends at offset {self.end_offset}")
         if is_time:
@@ -109,9 +121,10 @@ class Window:
         if index < 0 and self.is_partial:
             raise Refused("The history of that moment is still loading.", remedy="leave this page open")
         if index < 0:
+            since = f", {time_text(self.start_ms)}" if self.start_ms > 0 else ""
             raise Refused(
                 "The history does not reach back that far.",
-                why=f"it begins at offset {max(0, self.steps[0].batch_last)}, {time_text(self.start_ms)}",
+                why=f"it begins at offset {max(0, self.steps[0].batch_last)}{since}",
                 remedy="choose a later moment, or see the note at the end of the page",
             )
         return index
@@ -139,6 +152,7 @@ class History:
         budget_bytes: int,
         *,
         is_partial: bool = False,
+        is_current: bool = True,
         on_step: Callable[[State, Step], None] | None = None,
         boundaries: Set[int] = frozenset(),
         hides_token_acls: bool = False,
@@ -152,12 +166,13 @@ class History:
         self._hides_token_acls = hides_token_acls
         self._on_step, self._boundaries = on_step, boundaries
         self.budget_bytes = budget_bytes
-        self.is_partial = is_partial
+        self.is_partial, self._is_current = is_partial, is_current
         self._restart(State(), -1, 0)
 
     def _restart(self, state: State, offset: int, time_ms: int) -> None:
         self._state = state
         self._steps = [Step(first=offset, last=offset, batch_last=offset, time_ms=time_ms, state=state)]
+        self._ticks: list[Tick] = []
         self._transactions = TransactionReader()
         self._pending_records: list[tuple[int, r.AnyRecord | Run]] = []
         self._size = 0
@@ -166,10 +181,12 @@ class History:
 
     def window(self) -> Window:
         """Returns the whole history. This copies the list of steps, so do not call it on the event loop."""
-        return self._window(self._steps.copy())
+        return attrs.evolve(
+            self._window(self._steps.copy()), ticks=self._ticks.copy(), is_current=self._is_current
+        )
 
     def ends(self) -> Window:
-        """Returns a window with only the first and the last steps, in constant time."""
+        """Returns a window with only the first and the last steps, and without ticks, in constant time."""
         steps = self._steps
         return self._window([*steps[:2], steps[-1]])
 
@@ -209,6 +226,7 @@ class History:
                 quorum = _after_control(quorum, record, id.epoch)
         image = loader.image()
         self._restart(first_state(image, quorum), id.offset - 1, image.provenance.append_time_ms)
+        self._ticks.append(snapshot_tick(id, image))
 
     def add(self, batch: RecordBatch) -> None:
         """Replays the next batch.
@@ -226,7 +244,30 @@ class History:
         else:
             for part in _split(self._visible_records(batch), self._boundaries):
                 self._replay(batch, part)
+        if not self._on_step:
+            self._add_tick(Tick(batch.end_offset - 1, batch.append_time_ms))
         self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
+
+    def _add_tick(self, tick: Tick) -> None:
+        """Notes the time of a batch. Idle batches share one tick for as long as the clock runs steadily."""
+        ticks = self._ticks
+        previous = ticks[-1] if ticks else None
+        is_idle = (
+            previous is not None
+            and previous.kind in (TickKind.BATCH, TickKind.IDLE)
+            and self._steps[-1].batch_last < tick.offset
+            and follows_steadily(previous.time_ms, tick.time_ms)
+        )
+        if not is_idle:
+            ticks.append(tick)
+        elif ticks[-1].kind is TickKind.IDLE:
+            ticks[-1] = tick._replace(kind=TickKind.IDLE)
+        else:
+            ticks.append(tick._replace(kind=TickKind.IDLE))
+        dropped = bisect.bisect_left(ticks, self._steps[0].batch_last, key=lambda kept: kept.offset)
+        dropped = max(dropped, len(ticks) - 2 * len(self._steps) - _MAX_EXTRA_TICKS)
+        if dropped:  # the oldest tick now hides all earlier times, as a snapshot does
+            ticks[: dropped + 1] = [ticks[dropped]._replace(kind=TickKind.SNAPSHOT)]
 
     def _shown(self, records: Sequence[r.AnyRecord | Run]) -> Sequence[r.AnyRecord | Run]:
         return [*map(_without_token_id, records)] if self._hides_token_acls else records

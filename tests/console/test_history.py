@@ -218,11 +218,12 @@ def test_one_wrong_clock_changes_no_other_steps_time(log, wrong, error_hours):
         log.time_ms = start_ms + int(3_600_000 * (hour + (error_hours if hour == wrong else 0)))
         log.write(config("orders", "retention.ms", str(hour)))
         times.append(log.time_ms)
+        log.write(r.NoOpRecord())
     window = log.history().window()
 
     assert [step.time_ms for step in window.steps[-6:]] == times
     assert [window.steps[window.index_at(f"t{time_ms}")].time_ms for time_ms in times] == times
-    assert window.end_ms == times[-1]
+    assert window.end_ms == log.time_ms
     buckets = ask(history_views.timeline, log)["buckets"]
     assert sum(bucket["batches"] for bucket in buckets) == len(window.steps) - 1
 

@@ -140,7 +140,7 @@ async def test_a_time_in_the_gap_of_a_recovery_is_refused(log, tmp_path):
     def image_at(time_ms):
         search = TimeSearch(time_ms)
         assert all(map(search.take, [snapshot, *log.batches[count:]]))
-        return search.image()
+        return search.image(is_current=False)
 
     assert (image_at(time_ms).offset, image_at(log.time_ms - 1).offset) == (kept, kept + 1)
     with pytest.raises(Refused, match="no state") as raised:

@@ -35,7 +35,16 @@ export function parseMoment(typed, logEndMs) {
   if (hours > 23) return null;
   const date = new Date(day?.includes("-") ? `${day}T00:00` : day ? Date.now() : logEndMs);
   if (day === "yesterday") date.setDate(date.getDate() - 1);
-  return timeMoment(date.setHours(half ? hours % 12 + (half === "pm" ? 12 : 0) : hours, minutes, seconds, 999));
+  const hour = half ? hours % 12 + (half === "pm" ? 12 : 0) : Number(hours);
+  const ms = date.setHours(hour, minutes, seconds, 0);
+  const isSkipped = date.getHours() !== hour || date.getMinutes() !== Number(minutes);
+  return isSkipped || isRepeated(ms) ? null : timeMoment(ms);
+}
+
+/** Whether the clocks go back over this local time, as at the end of summer time. `Date` silently picks the first. */
+function isRepeated(ms) {
+  const shiftMs = (new Date(ms + 86_400_000).getTimezoneOffset() - new Date(ms).getTimezoneOffset()) * 60_000;
+  return shiftMs > 0 && dateTime(ms + shiftMs) === dateTime(ms);
 }
 
 function timeMoment(ms) {
