@@ -12,7 +12,7 @@ import attrs
 
 from quorate.admin.client.partitions import NO_TOPICS
 from quorate.admin.client.quorum_health import CutOffBrokers, QuorumView, Replica
-from quorate.admin.client.quorum_view import is_from_ensemble, kind_of, quorum_view
+from quorate.admin.client.quorum_view import is_from_ensemble, kind_of, knows_no_leader, quorum_view
 from quorate.admin.client.session import Session, call_nodes
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -91,7 +91,7 @@ async def _diagnose(
         failing = tuple(at for at in brokers if _leader_id(again[at]) is None)
         return CutOffBrokers(failing, tuple(listed), leader_id) if failing else None
     # A follower that names a leader, or a controller that denies this principal, does not confirm it.
-    is_confirmed = any(map(_knows_no_leader, responses.values()))
+    is_confirmed = any(map(knows_no_leader, responses.values()))
     return None if is_confirmed else CutOffBrokers(tuple(brokers), tuple(listed))
 
 
@@ -112,9 +112,3 @@ def _leader_id(response: object) -> int | None:
             if partition.error_code is ErrorCode.none and partition.leader_id >= 0:
                 return partition.leader_id
     return None
-
-
-def _knows_no_leader(response: object) -> bool:
-    """Kafka's followers name no leader in their error, so only a Quorate node, which lists the voters, shows that."""
-    topics = response.topics if isinstance(response, DescribeQuorumResponse) else ()
-    return any(part.current_voters and part.leader_id < 0 for topic in topics for part in topic.partitions)

@@ -5,6 +5,7 @@ import sys
 
 import pytest
 
+from quorate.controller.mixed.peer_settings import PeerSettings
 from tests.e2e.operator_steps.checks import CRASH_IS_HARMLESS, NO_EXIT, RESTART_IS_HARMLESS
 from tests.e2e.operator_steps.generator import generate
 from tests.e2e.operator_steps.planted_bugs import BUGS
@@ -111,8 +112,15 @@ def test_a_follower_gets_no_yes_while_the_leader_cannot_ask_it_for_its_changed_f
 
 
 @pytest.mark.slow
-def test_health_fails_as_soon_as_a_restarted_voter_cannot_fetch(tmp_path):
-    result = run_steps((Restart(Role.LEADER, Edit(trusts="B")), Health()), tmp_path)
+@pytest.mark.parametrize("role", [Role.LEADER, Role.FIRST_FOLLOWER])
+def test_health_fails_as_soon_as_a_restarted_voter_cannot_fetch(role, tmp_path, monkeypatch):
+    """A follower has always fetched from the leader just before its stop, and a former leader sometimes has.
+
+    The leader's own connection to the voter would reveal the fault too, but its next attempt may be seconds away.
+    """
+    monkeypatch.setattr(PeerSettings, "refusals", lambda _: {})
+
+    result = run_steps((Restart(role, Edit(trusts="B")), Health()), tmp_path)
 
     assert result.failure is None
     assert result.counts["health in a wrong sequence: failed"] == 1
