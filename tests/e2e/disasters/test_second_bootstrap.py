@@ -22,6 +22,8 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.full]
 
 TOPIC, PARTITIONS = "orders", 3
 REJECTED = re.compile(r"(?:fetches of broker|Broker) ([\d, ]+) (?:of cluster|gets no metadata)")
+REUSED_EPOCH = 5
+"""Late enough for `steer_to` to choose its leader, even if the first election needs three rounds."""
 
 
 class BootstrappedCluster(KafkaCluster):
@@ -65,8 +67,35 @@ class BootstrappedCluster(KafkaCluster):
             await self.nodes[id].start()
         return (await self.quorate("cluster", "id", *self.reach)).strip()
 
+    async def steer_to(self, epoch, leader):
+        """Moves the leadership until that voter leads that epoch."""
+        while (report := await self.report()).leader_epoch < epoch:
+            bystander = next(id for id in self.places if id not in (report.leader_id, leader.id))
+            is_last_move = report.leader_epoch == epoch - 1
+            await self.try_quorate(
+                "quorum", "move-leader", leader.id if is_last_move else bystander, *self.reach
+            )
+        assert (report.leader_epoch, report.leader_id) == (epoch, leader.id)
+
+    async def bootstrap_again_in_the_same_epoch(self, *, has_same_leader):
+        """Leaves the running brokers paused, so that they see none of the earlier elections."""
+        for broker in self.brokers:
+            if broker.running:
+                await broker.pause()
+        old = await self.report()
+        assert await self.start_controllers_on_new_disks() == self.cluster_id
+        leader_id = next(id for id in self.places if (id == old.leader_id) == has_same_leader)
+        await self.steer_to(old.leader_epoch, self.nodes[leader_id])
+
+    def resume_brokers(self):
+        for broker in self.brokers:
+            if broker.is_paused:
+                broker.resume()
+
     async def start_with_messages(self):
         self.cluster_id = await self.start_controllers_on_new_disks()
+        if self.has_configured_id and len(self.voters) > 1:
+            await self.steer_to(REUSED_EPOCH, self.voters[0])
         for id in self.layout.broker_ids:
             await (await self.add_broker(id)).start()
         await self.ready()
@@ -142,8 +171,15 @@ class BootstrappedCluster(KafkaCluster):
             await self.try_quorate("partitions", "recover", "--yes", *self.reach)
         return check.code == 0
 
+    async def stored_messages(self):
+        return sorted(await trio.to_thread.run_sync(everything, self.bootstrap, TOPIC, PARTITIONS))
+
     def strays(self):
         return [path for broker in self.brokers for path in broker.files.data.glob("*-stray")]
+
+
+def metadata_log(broker):
+    return b"".join(path.read_bytes() for path in sorted((broker.files.data / METADATA_LOG).glob("*.log")))
 
 
 @pytest.mark.parametrize("has_configured_id", [False, True], ids=["generated", "configured"])
@@ -157,8 +193,11 @@ async def test_no_acknowledged_message_is_lost_after_a_second_bootstrap(tmp_path
         await cluster.produce()
         old_end = (await cluster.report()).high_watermark
 
-        new_id = await cluster.start_controllers_on_new_disks()
-        assert (new_id == cluster.cluster_id) == has_configured_id
+        if has_configured_id:
+            await cluster.bootstrap_again_in_the_same_epoch(has_same_leader=True)
+            cluster.resume_brokers()
+        else:
+            assert await cluster.start_controllers_on_new_disks() != cluster.cluster_id
         await cluster.until_rejected(running, restarted)
         # A broker can get a block of producer ids only from its own quorum.
         await cluster.produce({"enable.idempotence": False, "retries": 0})
@@ -182,10 +221,36 @@ async def test_no_acknowledged_message_is_lost_after_a_second_bootstrap(tmp_path
         await cluster.recover_while_brokers_serve()
 
         await cluster.produce()
-        stored = await trio.to_thread.run_sync(everything, cluster.bootstrap, TOPIC, PARTITIONS)
-        assert sorted(stored) == sorted(cluster.acknowledged)
+        assert await cluster.stored_messages() == sorted(cluster.acknowledged)
         assert (running.pid, cluster.strays()) == (first_pid, [])
         assert len((await cluster.report()).current_voters) == 3
+
+
+async def test_a_broker_that_exits_over_another_leader_of_its_epoch_loses_nothing(tmp_path):
+    needs("java")
+    async with BootstrappedCluster(tmp_path, size=3, has_configured_id=True) as cluster:
+        await cluster.start_with_messages()
+        await cluster.bootstrap_again_in_the_same_epoch(has_same_leader=False)
+        # A running broker asks a random controller. One that starts asks its former leader, which is now a follower.
+        broker = cluster.brokers[0]
+        await broker.crash()
+        log = metadata_log(broker)
+        for _ in range(2):
+            earlier_lines = len(broker.lines())
+            await broker.start()
+            with trio.fail_after(cluster.within_s):
+                assert await broker.wait() != 0
+            assert "which is inconsistent with current leader" in str(broker.lines()[earlier_lines:])
+        await broker.crash()  # marks the exit as expected
+        assert metadata_log(broker) == log
+
+        await cluster.set_quorum_aside()
+        cluster.resume_brokers()
+        await cluster.recover_while_brokers_serve()
+
+        await cluster.produce()
+        assert await cluster.stored_messages() == sorted(cluster.acknowledged)
+        assert cluster.strays() == []
 
 
 async def test_a_broker_is_refused_after_the_new_log_has_passed_its_own_in_the_same_epoch(tmp_path):
@@ -200,7 +265,7 @@ async def test_a_broker_is_refused_after_the_new_log_has_passed_its_own_in_the_s
         await broker.start()
 
         await cluster.until_rejected(broker)
-        log = b"".join(path.read_bytes() for path in (broker.files.data / METADATA_LOG).glob("*.log"))
+        log = metadata_log(broker)
         assert TOPIC.encode() in log
         assert b"producer_byte_rate" not in log
         assert cluster.strays() == []
