@@ -17,7 +17,7 @@ from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView, Replica, ReplicaState
 from quorate.admin.client.quorum_view import describe_quorum, is_from_ensemble, quorum_view, replicas_of
 from quorate.admin.client.session import Session, call_nodes
-from quorate.cluster.node_client import API_VERSIONS, call_node
+from quorate.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, uuid_to_text
@@ -212,11 +212,66 @@ async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> 
 async def _is_only_broker(session: Session, report: VoterReport, node_id: int) -> bool:
     """Tells whether the node is known to be a broker but no controller. A Kafka node in combined mode is both."""
     try:
-        response, _ = await session.brokers()
-        is_broker = any(broker.broker_id == node_id for broker in response.brokers)
+        is_broker = await _is_broker(session, node_id)
         return is_broker and node_id not in await registered_controllers(session, report)
     except cluster_client.NoResponse, RequestRejected:
         return False
+
+
+async def _is_broker(session: Session, node_id: int) -> bool:
+    response, _ = await session.brokers()
+    return any(broker.broker_id == node_id for broker in response.brokers)
+
+
+async def check_is_controller(session: Session, report: VoterReport, node_id: int) -> None:
+    """Refuses an id that belongs to no voter, no registered controller and no observer other than a broker.
+
+    A removed voter is still an observer or registered, so its removal can be repeated until it is unregistered.
+    """
+    if node_id in report.voters:
+        return
+    registered = await _probe_registrations(session, report)
+    if registered is not None and node_id in registered:
+        return
+    if all(observer.id != node_id for observer in report.observers):
+        why = "it is neither a voter nor an observer"
+    elif not report.is_ensemble and await _may_be_broker(session, node_id):
+        why = "it is an observer, as every broker is"
+    else:
+        return
+    registration = (
+        "the leader did not list the registered controllers"
+        if registered is None
+        else "it is not registered as a controller"
+    )
+    raise Refused(
+        f"No controller {node_id} was found.",
+        where=f"the voters are {', '.join(map(str, sorted(report.voters)))}",
+        why=f"{why}, and {registration}",
+        remedy="check the id with `quorate quorum status`.\nTo repeat a removal in a script, add --if-exists",
+    )
+
+
+async def _may_be_broker(session: Session, node_id: int) -> bool:
+    try:
+        return await _is_broker(session, node_id)
+    except RequestRejected:  # Kafka controllers do not list the brokers
+        return True
+
+
+async def _probe_registrations(session: Session, report: VoterReport) -> dict[int, Address] | None:
+    """Returns the address of each registered controller, or None if the leader does not list them at once."""
+    leader = report.endpoints.get(report.leader_id)
+    if leader is None:
+        return None
+    response = await call_node(Address(leader.host, leader.port), LIST_CONTROLLERS, _probe_options(session))
+    if isinstance(response, Failure) or response.error_code is not ErrorCode.none:
+        return None
+    return {node.broker_id: Address(node.host, node.port) for node in response.brokers}
+
+
+def _probe_options(session: Session) -> RequestOptions:
+    return attrs.evolve(session.request_options, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
 
 
 async def registered_controllers(session: Session, report: VoterReport) -> dict[int, Endpoint]:
@@ -504,26 +559,17 @@ async def check_stopped(session: Session, node_id: int) -> bool:
             why="voters must stay registered, even while stopped",
             remedy=remedy,
         )
-    leader = report.endpoints.get(report.leader_id)
-    if leader is None:
+    registered = await _probe_registrations(session, report)
+    if registered is None:
         return True
-    request_options = attrs.evolve(
-        session.request_options, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS)
-    )
-    registered = await call_node(Address(leader.host, leader.port), LIST_CONTROLLERS, request_options)
-    if isinstance(registered, Failure) or registered.error_code is not ErrorCode.none:
-        return True
-    for controller in registered.brokers:
-        if controller.broker_id != node_id:
-            continue
-        address = Address(controller.host, controller.port)
-        response = await call_node(address, API_VERSIONS, request_options)
-        if not isinstance(response, Failure) and response.replica_id in (node_id, _UNKNOWN_ID):
-            raise Refused(
-                f"Controller {node_id} is running.",
-                where=str(address),
-                why="it would register again at once",
-                remedy="stop it first; restart a node in combined mode with process.roles=broker instead",
-            )
-        return True
-    return False
+    if node_id not in registered:
+        return False
+    response = await call_node(registered[node_id], API_VERSIONS, _probe_options(session))
+    if not isinstance(response, Failure) and response.replica_id in (node_id, _UNKNOWN_ID):
+        raise Refused(
+            f"Controller {node_id} is running.",
+            where=str(registered[node_id]),
+            why="it would register again at once",
+            remedy="stop it first; restart a node in combined mode with process.roles=broker instead",
+        )
+    return True

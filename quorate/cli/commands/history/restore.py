@@ -8,7 +8,7 @@ import typer
 
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.text import parsing
-from quorate.admin.text.wording import plural, printable
+from quorate.admin.text.wording import first_names, plural, printable
 from quorate.cli.commands.history.restore_report import Report, step_title
 from quorate.cli.commands.history.states import EarlierState
 from quorate.cli.terminal.acl_options import ResourceOptions, targets_of
@@ -24,6 +24,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.procedures.undo.plan import Plan, plan_restore
 from quorate.procedures.undo.run import read_settings, run_steps, write
 from quorate.procedures.undo.selection import KINDS, Selection, SingleChange
+from quorate.procedures.undo.unknown_selectors import unknown_selectors
 
 _PATTERNS: Final = {"literal": Pattern.LITERAL, "prefixed": Pattern.PREFIXED}
 
@@ -137,6 +138,20 @@ async def _load(
     return None, earlier, current
 
 
+def _check_known(
+    selection: Selection, earlier: MetadataImage, current: MetadataImage, change: SingleChange | None
+) -> None:
+    """Refuses the whole restore if a selector names nothing, so that a script does not take a part for all of it."""
+    if unknown := [*unknown_selectors(selection, (earlier, current), change)]:
+        raise Refused(
+            "Nothing was restored, because a selector is unknown.",
+            why=f"neither the earlier nor the current state has {first_names(unknown)}",
+            remedy="correct or omit it; `quorate history diff` shows what has changed.\n"
+            "Names are exact, and a prefix needs --resource-pattern-type prefixed.\n"
+            "--user selects quotas, and --principal ACLs",
+        )
+
+
 _Change = Annotated[
     int | None,
     typer.Option(
@@ -168,6 +183,7 @@ async def restore(
     selection, printer = selectors.selection(quotas, is_of_change=offset is not None), session.printer
     log = LogReader(session, printer)
     change, earlier, current = await _load(session, log, state, offset)
+    _check_known(selection, earlier.image, current.image, change)
 
     async def plan_for(image: MetadataImage, change: SingleChange | None) -> Plan:
         settings = await read_settings(session, image, for_acls=selection.has_acls())

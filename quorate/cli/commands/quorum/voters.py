@@ -81,15 +81,21 @@ async def remove_controller(
     directory_id: DirectoryIdOption = None,
     dry_run: DryRun = False,
     force: Force = False,
+    if_exists: Annotated[
+        bool, typer.Option("--if-exists", help="Succeed if the cluster knows no controller with this id.")
+    ] = False,
 ) -> None:
     """Removes a controller from the voters.
 
     It continues as an observer. A leader resigns. Waits until the change is committed. Refuses to run if the
     remaining voters that respond are not a majority, if a Kafka broker has none of them among its bootstrap servers,
-    or if the controller would join again by itself.
+    or if the controller would join again by itself. An unknown id is an error, but you can repeat a removal while the
+    controller is an observer or is registered.
     """
     report = await voters.describe_for_change(session, node_id, adds=False)
     steps = voters.plan_to_remove(report, node_id, _directory_id(directory_id))
+    if not if_exists:
+        await voters.check_is_controller(session, report, node_id)
     await _change(
         session, report, steps, f"Controller {node_id} is not a voter.", dry_run=dry_run, force=force
     )

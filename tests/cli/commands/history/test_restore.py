@@ -191,6 +191,7 @@ def test_the_text_lists_a_hundred_deleted_topics_and_counts_the_others(do):
 
 def test_a_selection_without_a_change_shows_what_it_missed(do):
     grant = "--topic pay- --resource-pattern-type prefixed --allow-principal User:app --operation Write"
+    do("topics create --topic pay-eu")
     do(f"acls add {grant}")
     at = _now(do)
     do(f"acls remove {grant} --yes")
@@ -200,6 +201,49 @@ def test_a_selection_without_a_change_shows_what_it_missed(do):
     assert "--resource-pattern-type prefixed" in missed
     assert "must be before the change" in do(f"history restore --at {_now(do)} --all --yes").out
     assert do(f"history restore --at {at} --principal User:app --yes").out.endswith("Made 1 change.\n")
+
+
+def test_one_unknown_selector_refuses_the_whole_restore(do):
+    do("quotas alter --user spelt --add-config producer_byte_rate=1")
+    at = _now(do)
+    do("quotas alter --user spelt --delete-config producer_byte_rate")
+    line = f"history restore --at {at} --user spelt"
+
+    for option in ("--dry-run", "--yes"):
+        assert "has a quota of user misspelt\n" in do(f"{line} --user misspelt {option}", code=1).err
+    assert do(f"{line} --yes").out.endswith("Made 1 change.\n")
+    assert "Nothing to restore" in do(f"{line} --yes").out
+
+
+@pytest.mark.parametrize(
+    ("change", "selector"),
+    [
+        ("quotas alter --user undone --add-config producer_byte_rate=1", "--user undone"),
+        ("acls add --group undone --allow-principal User:undone", "--group undone --principal User:undone"),
+    ],
+)
+def test_the_undo_of_a_change_can_be_repeated_although_it_has_removed_what_it_selects(do, change, selector):
+    do(change)
+    offset = do("history show --json").json()["changes"][-1]["offset"]
+    line = f"history restore --change {offset} {selector} --yes"
+
+    assert do(line).out.endswith("Made 1 change.\n")
+    assert "undone already" in do(line).out
+
+
+def test_a_selector_is_known_if_only_the_current_state_has_it_or_if_it_has_no_name(do):
+    at = _now(do)
+    do("topics create --topic recent")
+    do("acls add --topic planned --allow-principal User:recent")
+    do("quotas alter --client recent --add-config producer_byte_rate=1")
+
+    for selector in (
+        "--topic recent", "--topic planned", "--principal User:recent", "--client recent", "--broker 101",
+        "--broker-defaults", "--cluster", "--user-defaults",
+    ):  # fmt: skip
+        do(f"history restore --at {at} {selector} --dry-run")
+    for selector in ("--group planned", "--topic planned --resource-pattern-type prefixed", "--user recent"):
+        assert "a selector is unknown" in do(f"history restore --at {at} {selector} --dry-run", code=1).err
 
 
 @pytest.mark.parametrize(("changed", "code"), [("asked", 1), ("unrelated", 0)])
