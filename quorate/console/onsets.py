@@ -4,7 +4,7 @@ Only what is still wrong counts. A partition that lost replica A, then B, and ha
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -12,10 +12,28 @@ from quorate.console.history_views import Filter, step_document
 from quorate.console.query import Document, Query
 from quorate.console.restore_command import RestoreCommands
 from quorate.history.replay import Step
-from quorate.history.state import min_isr, partition_health
+from quorate.history.state import Health, min_isr, partition_health
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
+
+
+class _Condition(NamedTuple):
+    """A degree of bad health, which includes all worse ones."""
+
+    name: str
+    least: Health
+    """The best health that meets the condition. Worse health compares as greater."""
+
+    def holds(self, health: Health) -> bool:
+        return health >= self.least
+
+
+_CONDITIONS: Final = (
+    _Condition("leaderless", Health(leaderless=1)),
+    _Condition("below min ISR", Health(below_min_isr=1)),
+    _Condition("under-replicated", Health(under_replicated=1)),
+)
 
 
 class _Fault(NamedTuple):
@@ -27,21 +45,21 @@ class _Fault(NamedTuple):
     def since(self, earlier: PartitionRegistration) -> _Fault:
         return _Fault(self.replicas & _out_of_sync(earlier), self.lacks_leader and earlier.leader < 0)
 
-    def tone(self, partition: PartitionRegistration, required: int) -> str:
-        """Returns the tone that the partition would have with only this fault."""
+    def health(self, partition: PartitionRegistration, required: int) -> Health:
+        """Returns the health that the partition would have with only this fault."""
         isr = tuple(id for id in partition.replicas if id not in self.replicas)
         only_fault = attrs.evolve(partition, isr=isr, leader=-1 if self.lacks_leader else 0)
-        return partition_health(only_fault, required).tone
+        return partition_health(only_fault, required)
 
 
 def onsets(query: Query, topic: TopicImage) -> Iterator[Document]:
-    """Yields the batches since which partitions have been unavailable, and under-replicated if that is longer."""
+    """Yields the batch since which each condition has held, the worst first. A batch is named for its worst only."""
     steps, image, shown = query.window.steps, query.state.image, None
     commands = RestoreCommands(query)
-    for tones in (("bad",), ("warn", "bad")):
-        if query.state.health_of(topic.name).tone not in tones:
+    for condition in _CONDITIONS:
+        if not condition.holds(query.state.health_of(topic.name)):
             continue
-        index, partitions = _onset(steps, query.index, topic, tones)
+        index, partitions = _onset(steps, query.index, topic, condition)
         if index != shown:
             changes, shown = Filter(topic.name).select(steps[index].changes), index
             brokers = [change for change in changes if change.kind == "broker"]
@@ -49,15 +67,15 @@ def onsets(query: Query, topic: TopicImage) -> Iterator[Document]:
             if recovered != brokers:
                 changes = [change for change in changes if change not in recovered]
             step = step_document(commands, steps, index, changes, partitions=partitions) if index else None
-            yield {"tone": tones[0], "step": step}
+            yield {"condition": condition.name, "tone": condition.least.tone, "step": step}
 
 
 def _onset(
-    steps: Sequence[Step], last: int, topic: TopicImage, tones: Collection[str]
+    steps: Sequence[Step], last: int, topic: TopicImage, condition: _Condition
 ) -> tuple[int, Collection[int]]:
-    """Returns the earliest step since which today's faults have given partitions one of these tones, and those."""
+    """Returns the earliest step since which today's faults have put partitions in a condition, and those."""
     required = min_isr(steps[last].state.image, topic.name)
-    faults = dict(_faults(steps[last].state.image, topic, tones))
+    faults = dict(_faults(steps[last].state.image, topic, condition))
     for index in range(last - 1, -1, -1):
         image = steps[index].state.image
         earlier = image.topics.by_name(topic.name)
@@ -67,7 +85,9 @@ def _onset(
         changed = faults.keys() & earlier.differences(topic) if required == later_required else {*faults}
         for number in changed:
             partition = earlier.partition(number)
-            if partition and (fault := faults[number].since(partition)).tone(partition, required) in tones:
+            if partition and condition.holds(
+                (fault := faults[number].since(partition)).health(partition, required)
+            ):
                 faults[number] = fault
             else:
                 del faults[number]
@@ -77,8 +97,8 @@ def _onset(
     return 0, faults
 
 
-def _faults(image: MetadataImage, topic: TopicImage, tones: Collection[str]) -> Iterator[tuple[int, _Fault]]:
-    """Yields the fault of each partition with one of these tones.
+def _faults(image: MetadataImage, topic: TopicImage, condition: _Condition) -> Iterator[tuple[int, _Fault]]:
+    """Yields the fault of each partition that is in a condition.
 
     Brokers that are back, but not yet in sync, count only if those that are down explain no partition.
     """
@@ -86,7 +106,7 @@ def _faults(image: MetadataImage, topic: TopicImage, tones: Collection[str]) -> 
     unhealthy = {
         number: partition
         for number, partition in topic.partitions()
-        if partition_health(partition, required).tone in tones
+        if condition.holds(partition_health(partition, required))
     }
     whole = {number: _Fault(_out_of_sync(each), each.leader < 0) for number, each in unhealthy.items()}
     down = {
@@ -96,7 +116,9 @@ def _faults(image: MetadataImage, topic: TopicImage, tones: Collection[str]) -> 
         for number, fault in whole.items()
     }
     explained = {
-        number: fault for number, fault in down.items() if fault.tone(unhealthy[number], required) in tones
+        number: fault
+        for number, fault in down.items()
+        if condition.holds(fault.health(unhealthy[number], required))
     }
     yield from (explained or whole).items()
 

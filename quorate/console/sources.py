@@ -87,6 +87,8 @@ class HistorySource(abc.ABC):
         self._error: ExplainedError | None = None
         self._history_error: Document | None = None
         """Why the log before the newest snapshot is not shown. The current state is not affected."""
+        self._snapshot_error: ExplainedError | None = None
+        """Why the newest snapshot of a directory cannot be loaded. The page then has the state from the log."""
         self._bytes_read = 0
         self._failed_partial_end = -1
         self._warn = warn
@@ -134,12 +136,7 @@ class HistorySource(abc.ABC):
                 self._report(failure)
             return True
         cause = failure or Refused("An earlier segment is damaged or missing.")
-        notice = Refused(
-            "The history before the newest snapshot cannot be loaded.",
-            where=cause.where,
-            why="\n".join(filter(None, (cause.what, cause.why))),
-            remedy=cause.remedy,
-        )
+        notice = _caused_by(cause, "The history before the newest snapshot cannot be loaded.")
         self._history_error = notice.document()
         self._warn([notice.text()])
         self._notify_change()
@@ -187,6 +184,7 @@ class HistorySource(abc.ABC):
             "bytes_read": self._bytes_read,
             "error": self._error.document() if self._error else None,
             "history_error": self._history_error,
+            "snapshot_error": self._snapshot_notice(),
             "start": {"offset": window.steps[0].last, "time": window.start_ms},
             "end": {"offset": window.end_offset, "time": window.end_ms},
             "last_change": window.steps[-1].last,
@@ -194,6 +192,13 @@ class HistorySource(abc.ABC):
             "history_mb": self._whole.budget_bytes >> 20,
             **self._details(),
         }
+
+    def _snapshot_notice(self) -> Document | None:
+        """Returns the error of the newest snapshot, unless the reader of the whole log has stopped at that file."""
+        error = self._snapshot_error
+        if error is None or (self._error and str(self._error.where) == str(error.where)):
+            return None
+        return error.document()
 
     def _notify_change(self) -> None:
         self.version += 1
@@ -231,10 +236,17 @@ class StoredSource(HistorySource):
         self._size = max(1, self._log.size)
 
     async def _read_partial(self, show: Callable[[], None]) -> None:
-        if self._log.has_later_snapshot:
-            pieces = self._log.history(from_newest=True)
-            await trio.to_thread.run_sync(self._replay, self._begin_partial(), pieces)
-            show()
+        if not self._log.has_later_snapshot:
+            return
+        history = self._begin_partial()
+        try:
+            await trio.to_thread.run_sync(self._replay, history, self._log.history(from_newest=True))
+        except ExplainedError as error:
+            if history.end_offset < 0:  # the reader of the whole log reports an error after the snapshot
+                self._snapshot_error = _caused_by(error, "The newest snapshot cannot be loaded.")
+                self._warn([self._snapshot_error.text()])
+            raise
+        show()
 
     async def _read(self, *, from_newest: bool) -> None:
         pieces = self._log.history(from_newest=from_newest, warn=self._warn)
@@ -459,6 +471,11 @@ class LiveSource(HistorySource):
             },
             "waits": {f"{topic}-{index}": attrs.asdict(wait) for (topic, index), wait in waits.items()},
         }
+
+
+def _caused_by(cause: ExplainedError, what: str) -> Refused:
+    why = "\n".join(filter(None, (cause.what, cause.why)))
+    return Refused(what, where=cause.where, why=why, remedy=cause.remedy)
 
 
 def _basis_of_settings(state: State) -> object:

@@ -135,12 +135,13 @@ def _replica_counts(topic: TopicImage) -> tuple[int, int]:
 
 
 def topic(query: Query) -> Document:
-    """Returns a topic's page: its partitions, configs, ACLs and latest changes."""
+    """Returns a topic's page: its partitions, configs and ACLs, or else its deletion, and its latest changes."""
     name, state = query.text("topic"), query.state
     topic_image = state.image.topics.by_name(name)
     steps = list(itertools.islice(newest_steps(query, query.index, Filter(name)), 8))
     if topic_image is None:
-        return {"name": name, "id": None, "steps": steps}
+        deletion = next(newest_steps(query, query.index, Filter(name, kind="topic")), None)
+        return {"name": name, "id": None, "deletion": deletion, "steps": steps}
     acls = _sorted(acl_fields(acl) for acl in state.image.acls.ids if acl_covers(acl, name))
     return {
         **_topic_row(state, name),

@@ -102,6 +102,45 @@ def test_a_deleted_topics_history_includes_its_acls_brokers_and_default_configs(
     assert len(summaries(log, broker=101, kind="partition")) == 2
 
 
+def test_a_deleted_topics_page_has_its_deletion_after_any_number_of_later_changes(log):
+    log.delete("orders")
+    log.create("orders")
+    deleted = log.delete("orders")
+    log.delete("orders-retry")
+    for number in range(9):
+        log.acl("ord", f"User:{number}")
+
+    deletion = ask(state_views.topic, log, topic="orders")["deletion"]
+    assert (deletion["first"], [change["verb"] for change in deletion["changes"]]) == (deleted, ["deleted"])
+    assert ask(state_views.topic, log, topic="orders", at=f"b{deleted}")["partitions"] == 1
+    assert ask(state_views.topic, log, topic="orders", at=5)["deletion"] is None
+    assert ask(state_views.topic, log, topic="order")["deletion"] is None
+
+
+@pytest.mark.parametrize(
+    ("filters", "expected"),
+    [
+        ({"topic": "orders-retry", "kind": "broker"}, ["broker 101 fenced"]),
+        ({"topic": "orders-retry", "kind": "partition"}, ["partition orders-retry changed"]),
+        ({"topic": "orders", "kind": "broker"}, ["broker 105 fenced", "broker 101 fenced"]),
+        (
+            {"broker": 102, "problems": 1},
+            ["broker 101 fenced", "partition orders changed", "partition orders-retry changed"],
+        ),
+    ],
+)
+def test_the_filters_keep_the_broker_that_has_caused_a_change_of_partitions(log, filters, expected):
+    before = log.end - 1
+    log.fence(101)
+    if "broker" not in filters:
+        log.fence(105)
+
+    assert summaries(log, **filters) == expected
+    if filters.get("topic") == "orders-retry":
+        compared = ask(history_views.compare, log, **filters, **{"from": before})["changes"]
+        assert ["{kind} {name} {verb}".format_map(change) for change in compared] == expected
+
+
 def test_paging_through_the_history_returns_every_step(log):
     written = [log.write(config("orders", "retention.ms", str(value))) for value in range(70)]
     seen, until = [], ""

@@ -90,6 +90,7 @@ async def test_a_directory_is_shown_before_its_history_is_loaded(log, tmp_path, 
             release.set()
 
     check_whole(source, log)
+    assert source.status()["snapshot_error"] is None
 
 
 async def test_a_damaged_newest_snapshot_does_not_hide_an_intact_log(log, tmp_path):
@@ -97,6 +98,7 @@ async def test_a_damaged_newest_snapshot_does_not_hide_an_intact_log(log, tmp_pa
     await source.run()
 
     check_whole(source, log)
+    assert source.status()["snapshot_error"]["where"].endswith(snapshot_name(log.snapshot.id))
 
 
 def check_without_early_history(source, log):
@@ -173,7 +175,11 @@ async def test_damage_on_both_sides_of_the_newest_snapshot_does_not_hide_it(log,
     await source.run()
 
     assert pages(source.history)[0]["partition_count"] == 5
-    assert source.status()["error"]
+    status = source.status()
+    assert f"offset {log.batches[-2].base_offset}" in status["error"]["where"]
+    assert "has stopped" not in status["error"]["why"]
+    assert f"has stopped at offset {log.batches[3].base_offset}:" in status["history_error"]["why"]
+    assert status["snapshot_error"] is None
 
 
 def damage(directory, batch):

@@ -85,3 +85,20 @@ def test_a_broker_that_is_catching_up_is_blamed_only_if_none_is_down():
         epoch = log.image().cluster.broker(back).epoch
         log.write(BrokerRegistrationChangeRecord(version=1, broker_id=back, broker_epoch=epoch, fenced=False))
         assert onsets(log) == [("warn", fenced[blamed])]
+
+
+def test_a_later_and_worse_outage_has_its_own_cause():
+    log = Log()
+    log.create("solo")
+    log.write(log.change("solo", 0, replicas=(101, 102), isr=(101, 102)), config("solo", MIN_ISR, "2"))
+
+    def causes():
+        page = state_views.topic(Query(log.history().window(), {"topic": "solo"}))
+        return [(onset["condition"], onset["step"]["changes"][0]["name"]) for onset in page["onsets"]]
+
+    log.fence(102)
+    assert causes() == [("below min ISR", "102")]
+    log.fence(101)
+    assert causes() == [("leaderless", "101"), ("below min ISR", "102")]
+    log.start_broker(101)
+    assert causes() == [("below min ISR", "102")]

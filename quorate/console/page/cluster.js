@@ -20,6 +20,10 @@ const STATE_TONES = {
   unfenced: "good", active: "good", "shutting down": "warn", cordoned: "warn", unused: "warn",
   unchecked: "warn", "unreachable from this host": "warn",
 };
+const EFFECTS = {
+  leaderless: "A leaderless partition serves no client.",
+  "below min ISR": "A partition below min ISR refuses writes with acks=all.",
+};
 const WORST_FIRST = { initial: "-health" };
 const CELLS = {
   broker: (broker) => brokerLink(broker),
@@ -160,7 +164,11 @@ export async function topicView(query, status) {
   const notice = (...children) => el("div", { class: "card notice warn" }, children);
   const otherName = query.searched && notice(`No topic is named “${query.searched}”, so this page shows ${topic}. `,
     link({ view: "history", topic: query.searched }, "Search the history"), " for deleted topics.");
-  if (!data.id) return [otherName, notice("This topic does not exist at this offset."), changes];
+  if (!data.id) {
+    const deletion = data.deletion && el("section", { class: "card onset warn", id: "deletion" },
+      el("h2", {}, "This topic was deleted"), stepItem(data.deletion));
+    return [otherName, deletion ?? notice("This topic does not exist at this offset."), changes];
+  }
   const replicas = `${replicaCount(data)} ${data.replicas === 1 ? "replica" : "replicas"}`;
   const facts = [plural(data.partitions, "partition"), replicas, `min ISR ${data.min_isr ?? "unknown"}`];
   return [
@@ -226,12 +234,11 @@ export async function brokerView(query, status) {
   ];
 }
 
-function onsetCard({ tone, step }, { loading_history }) {
+function onsetCard({ condition, tone, step }, { loading_history }) {
   const earlier = loading_history ? "a change that has not been loaded yet" : "before the history begins";
-  const condition = tone === "bad" ? "leaderless or below min ISR" : "under-replicated";
   return el("section", { class: `card onset ${tone}` },
     el("h2", {}, `Partitions have been ${condition} since ${step ? "this change" : earlier}`),
-    tone === "bad" && hint("A leaderless partition serves no client. One below min ISR refuses writes with acks=all."),
+    EFFECTS[condition] && hint(EFFECTS[condition]),
     step && stepItem(step));
 }
 

@@ -88,10 +88,15 @@ const drawTimeline = painter("timeline", async ({ source, at, topic }) => {
   update("moment", at
     ? [data && el("b", {}, momentLabel(at, time, data.offset)),
       link({ at: null }, status.live ? "Back to now" : "Back to the end")]
-    : [el("b", {}, status.live && !status.error ? "Now" : "End of the log"),
+    : [el("b", {}, endLabel(status)),
       el("span", { class: "hint" }, `offset ${status.end.offset} · click the timeline to go back`)]);
   return data && timeline(data, at ? time : null);
 });
+
+function endLabel({ live, error }) {
+  if (error) return live ? "Last record received" : "Last readable record";
+  return live ? "Now" : "End of the log";
+}
 
 function momentLabel(moment, time, offset) {
   if (offset < 0) return "Before the first record";
@@ -124,13 +129,15 @@ function drawStatus() {
   const isExplained = error?.kind === "no-answer" && quorum?.leader_id === null && problems.length > 0;
   update("alerts",
     error && !isExplained && errorBox(error),
+    status.snapshot_error && errorBox(status.snapshot_error),
     status.history_error ? errorBox(status.history_error) : status.loading_history && !status.loading && historyNotice(status),
     problems.length > 0 && el("div", { class: `card notice ${isStale ? "bad" : "warn"}` },
       link({ view: "quorum", at: null }, el("b", {}, "The quorum needs attention")),
       [...problems, quorum.remedy].map((text) => el("div", {}, text)),
       isStale && hint("The page shows what it has read so far. A controller's files can be read without a leader: ",
         code("quorate console -d DIRECTORY"))));
-  update("reach", !status.loading && !status.loading_history && !status.history_error && reach(status));
+  const hasHistory = !status.loading && !status.loading_history && status.end.offset >= 0;
+  update("reach", hasHistory && !status.history_error && reach(status));
 }
 
 function historyNotice({ start, progress }) {
@@ -141,7 +148,8 @@ function historyNotice({ start, progress }) {
 }
 
 function reach({ start, trimmed, live, history_mb, may_have_uncommitted }) {
-  const begins = `The history begins at offset ${Math.max(0, start.offset)}, ${dateTime(start.time)}`;
+  const since = start.time > 0 ? `, ${dateTime(start.time)}` : "";
+  const begins = `The history begins at offset ${Math.max(0, start.offset)}${since}`;
   let further = ", with the first record of the cluster. ";
   if (trimmed) {
     further = [". Older changes were dropped; to see them, raise ", code("--history-mb"), ". "];
@@ -222,7 +230,8 @@ function onMoment({ target }) {
   const logEndMs = status?.end.time ?? Date.now();
   const moment = parseMoment(target.value, logEndMs);
   const isFuture = moment?.startsWith("t") && Number(moment.slice(1)) > Math.max(Date.now(), logEndMs) + 1000;
-  const invalid = "This is not an offset or a valid time. Enter 9:00, yesterday 9:00 or 2026-03-01 09:00.";
+  const invalid = "This is not an offset or a valid time. Enter 9:00, yesterday 9:00 or 2026-03-01 09:00. " +
+    "A time at which the clocks changed needs a zone, as in 2026-10-25 02:30+02:00.";
   target.setCustomValidity(moment === null ? invalid : isFuture ? "This time is in the future." : "");
   if (target.reportValidity()) go({ [target.name]: moment, until: null });
 }

@@ -34,7 +34,7 @@ from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.reporting import Warn, ignore
 from quorate.raft.core.log_interface import SnapshotNotFound, StorageFailed
 from quorate.raft.log.directory import DirectoryInfo, describe_directory
-from quorate.raft.log.errors import StorageRefused, with_ensemble_remedies
+from quorate.raft.log.errors import CorruptLog, StorageRefused, with_ensemble_remedies
 from quorate.raft.log.identity import ENSEMBLE_FORMAT, read_meta, refuse_retired
 from quorate.raft.log.layout import BOOTSTRAP, DISCARDED, segment_base, snapshot_id_of, snapshot_name
 
@@ -519,7 +519,12 @@ class _LogWalk:
         last_base = (segment_base(files.segments[-1].name) or 0) if files.segments else 0
         if tail is None and max(bound, last_base) <= self._end:
             return
-        log, _ = read_consistently(files.path, lambda: files.format.check_log(files.path))
+        try:
+            log, _ = read_consistently(files.path, lambda: files.format.check_log(files.path))
+        except StorageRefused as error:
+            if tail is not None and not _names(error, tail):
+                error.why = f"{error.why}.\nThis read has stopped at offset {self._end}: {tail}"
+            raise
         if log.end.offset > self._end and (isinstance(tail, _Gap) or log.start > self._end):
             raise Refused(
                 "The log has changed while it was read.",
@@ -549,6 +554,14 @@ class _LogWalk:
 
 class _Gap(UnreadableTail):
     """A place after which intact batches follow that do not continue the log."""
+
+
+def _names(error: StorageRefused, tail: UnreadableTail) -> bool:
+    """Tells whether an error is known to be about `tail`. The check of a directory names only one damaged place."""
+    place = error.tail if isinstance(error, kraft_log.KraftDamaged) else error
+    if not isinstance(place, CorruptLog | UnreadableTail):
+        return False
+    return (place.path, place.position) == (tail.path, tail.position)
 
 
 def _damaged(what: str, tail: UnreadableTail) -> StorageRefused:

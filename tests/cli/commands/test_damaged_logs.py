@@ -174,6 +174,19 @@ def test_every_reader_reports_damage_and_can_read_the_part_before_it(copy, produ
 
 
 @pytest.mark.parametrize("product", ["quorate", "kafka"])
+def test_a_read_between_two_damaged_places_names_the_one_at_which_it_stops(copy, product):
+    log = copy(product)
+    first, second = log.pieces[FIRST], log.pieces[BAD]
+    log.segment.write_bytes(
+        log.data.replace(NAMES[0].encode(), b"topic-x").replace(NAMES[BAD - FIRST].encode(), b"topic-y")
+    )
+
+    for start, stop in ((0, first), (FIRST + 1, second)):
+        ran = log.run(f"log dump LOG --from {start}")
+        assert (ran.code, f"byte {stop.position}" in ran.err) == (1, True), ran
+
+
+@pytest.mark.parametrize("product", ["quorate", "kafka"])
 def test_a_torn_tail_is_no_damage(copy, product):
     log = copy(product)
     log.tear()
