@@ -12,7 +12,7 @@ controller compares with its own min.insync.replicas, although the brokers' file
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import Final, NoReturn
+from typing import Final, NoReturn, Protocol
 
 from quorate.controller.handlers.context import MIN_ISR, Context
 from quorate.controller.handlers.result import reject
@@ -36,10 +36,12 @@ from quorate.metadata.image.guardrails import (
     INTERNAL_TOPICS,
     PREFIX,
     GuardrailKind,
+    Guardrails,
     Violation,
     refusal_message,
     why_invalid,
 )
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.isr_conditions import parse_min_isr
 
 _Changes = Mapping[str, str | None]
@@ -47,7 +49,29 @@ _STEM: Final = PREFIX.removesuffix(".")
 """It also matches misspellings such as `quorate.guardrails.`, which would pass for a plugin's keys."""
 
 
-def refuse(context: Context, key: str, what: str, code: ErrorCode = ErrorCode.policy_violation) -> NoReturn:
+class _NodeConfig(Protocol):
+    @property
+    def node_id(self) -> int: ...
+    @property
+    def static(self) -> Mapping[str, str]: ...
+
+
+class GuardContext(Protocol):
+    """The part of a `Context` that the checks of configs need. `history restore` runs them outside a controller."""
+
+    @property
+    def image(self) -> MetadataImage: ...
+    @property
+    def guardrails(self) -> Guardrails: ...
+    @property
+    def config(self) -> _NodeConfig: ...
+    @property
+    def violations(self) -> list[Violation]: ...
+
+
+def refuse(
+    context: GuardContext, key: str, what: str, code: ErrorCode = ErrorCode.policy_violation
+) -> NoReturn:
     """Rejects one item of a request, and says how to lift the guardrail. `what` is a sentence without its period."""
     context.violations.append(Violation(key, what))
     reject(code, refusal_message(key, what))
@@ -74,7 +98,7 @@ def check_partition_counts(context: Context, topic: str, *, in_topic: int, in_re
             refuse(context, kind.key(), what)
 
 
-def check_min_isr(context: Context, resource: Resource, text: str | None, before: int = MAX_INT) -> None:
+def check_min_isr(context: GuardContext, resource: Resource, text: str | None, before: int = MAX_INT) -> None:
     """Rejects a min.insync.replicas for a topic or broker that is below the guardrail's minimum.
 
     `text` is None if the value comes from the brokers' configuration files, which cannot be checked. If the previous
@@ -107,7 +131,7 @@ class ConfigGuard:
     Otherwise a request could delete a topic's override in favor of a harmless default, and also lower that default.
     """
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: GuardContext) -> None:
         self._context = context
         self._accepted: dict[Resource, _Changes] = {}
         # Caches by key. Without them a request would cost the product of its topics and the brokers.

@@ -73,6 +73,8 @@ class LiveLog:
         """The newest snapshot, if the complete log is read in its place."""
         self._end: Offset | None = None
         self.high_watermark: Offset | None = None
+        self.log_start = 0
+        """The first offset that the leader retains, as of the last response."""
         self.identity: LogIdentity | None = None
         """The log identity in the last response. Everything that `next` has buffered comes from that log."""
         self.is_kafka = self.is_ensemble = False
@@ -164,7 +166,7 @@ class LiveLog:
         response = await leader.fetch(
             OffsetAndEpoch(self._position.offset, max(self._position.epoch, self._skipped_snapshot.epoch))
         )
-        self.high_watermark = response.high_watermark
+        self.high_watermark, self.log_start = response.high_watermark, response.log_start
         self.identity = LogIdentity(
             cluster_id=leader.cluster_id, recovery_id=response.recovery_id, history_id=response.history_id
         )

@@ -30,6 +30,8 @@ class Query:
     parameters: Mapping[str, str]
     settings: NodeSettings | None = None
     """What the nodes of a running cluster have told of their own configuration."""
+    log_start: int = 0
+    """The first offset that a running cluster's leader retains. The console's history may begin earlier."""
 
     def text(self, name: str) -> str:
         return self.parameters.get(name, "").strip()

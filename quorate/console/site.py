@@ -56,9 +56,9 @@ def console_site(
     def in_thread(view: Callable[[Query], Document]) -> Handler:
         async def handler(parameters: dict[str, Any]) -> Document:
             source = source_of(parameters)
-            history, settings = source.history, source.settings
+            history, settings, log_start = source.history, source.settings, source.log_start
             return await trio.to_thread.run_sync(
-                lambda: view(Query(history.window(), parameters, settings)),
+                lambda: view(Query(history.window(), parameters, settings, log_start)),
                 limiter=limiter,
                 abandon_on_cancel=True,
             )

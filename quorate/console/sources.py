@@ -83,6 +83,8 @@ class HistorySource(abc.ABC):
         self.samples: deque[Document] = deque(maxlen=_MAX_SAMPLES)
         self.settings: NodeSettings | None = None
         """What a restore would learn from the nodes, if they have been asked."""
+        self.log_start = 0
+        """The first offset that a restore can still read from a running cluster."""
         self._changed = trio.Event()
         self._error: ExplainedError | None = None
         self._history_error: Document | None = None
@@ -375,6 +377,10 @@ class LiveSource(HistorySource):
         if pieces:
             await trio.to_thread.run_sync(self._replay, history, pieces)
             pieces.clear()  # their bytes hold secrets
+        if history is self._whole and log.log_start != self.log_start:
+            self.log_start = log.log_start
+            self._settings_version += 1  # the page then asks for its undo commands again
+            self._notify_change()
         if history is self.history and history.last_change != shown:
             self._notify_change()
         return at_end, failure

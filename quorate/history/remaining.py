@@ -5,7 +5,7 @@ No command deletes a topic or a user, downgrades a feature, or accepts a risk.
 
 import contextlib
 import enum
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import attrs
@@ -21,11 +21,10 @@ from quorate.metadata.configs.losses import LOSSES, keeps_messages
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.redaction import is_secret_config
-from quorate.procedures.replicas.throttle import RATES
 from quorate.procedures.undo.assignments import SUGGESTED_THROTTLE, changed_factor, moved_topics
-from quorate.procedures.undo.broker_defaults import is_forbidden, topic_keys
-from quorate.procedures.undo.plan import THROTTLES
-from quorate.procedures.undo.selection import SingleChange
+from quorate.procedures.undo.broker_defaults import topic_keys
+from quorate.procedures.undo.exclusions import THROTTLES, Exclusion, exclusion
+from quorate.procedures.undo.selection import Item, SingleChange
 
 _CONFIG_OPTIONS: Final[dict[int, str]] = {
     BROKER: "--broker",
@@ -54,6 +53,14 @@ class Difference(NamedTuple):
     repair: Repair
     danger: Danger = Danger.NONE
 
+    @property
+    def items(self) -> list[Item]:
+        """The ACL, or the keys of a config resource or a quota entity."""
+        entry = self.entry
+        if entry.kind in ("config", "quota"):
+            return [(entry.key, key) for key, _, _ in entry.values]
+        return [(entry.key, None)] if entry.kind == "acl" else []
+
 
 @attrs.frozen
 class Remaining:
@@ -63,6 +70,8 @@ class Remaining:
     current: MetadataImage
     source: Sequence[str]
     change: SingleChange | None = None
+    reasons: Mapping[Item, str] = attrs.Factory(dict)
+    """Why the restore has not brought back each item that it had selected. A repetition would not repair these."""
 
     def differences(self) -> list[Difference]:
         """Returns the differences, the most dangerous first. With a single change, only those of its items."""
@@ -102,8 +111,7 @@ class Remaining:
             case "acl":
                 yield Difference(entry, self._acl(entry.key, is_added=entry.verb == "added"))
             case "quota":
-                repair = self._restore("--all", "--only", "quotas")
-                groups = _grouped(entry, lambda value: self._changed_again(entry.key, value[0]) or repair)
+                groups = _grouped(entry, lambda value: self._quota_repair(entry.key, value[0]))
                 yield from (Difference(part, repair) for repair, part in groups)
             case "feature":
                 yield Difference(entry, self._feature(entry.key))
@@ -120,6 +128,14 @@ class Remaining:
             return None
         return Repair("It has changed again since. To undo that too, choose an earlier state with --at.")
 
+    def _reason(self, owner: Any, key: str | None) -> Repair | None:
+        why = self.reasons.get((owner, key))
+        return _because(why) if why else None
+
+    def _quota_repair(self, entity: Any, key: str) -> Repair:
+        reason = self._changed_again(entity, key) or self._reason(entity, key)
+        return reason or self._restore("--all", "--only", "quotas")
+
     def _another_topic(self, name: str) -> Repair | None:
         then, now = (image.topics.key_of(name) for image in (self.earlier, self.current))
         if None in (then, now) or then == now:
@@ -135,6 +151,7 @@ class Remaining:
         return (
             (self._another_topic(acl.resource_name) if is_of_topic else None)
             or self._changed_again(acl, None)
+            or self._reason(acl, None)
             or self._restore("--all", "--only", "acls", *removal)
         )
 
@@ -183,6 +200,8 @@ class Remaining:
         kind, name = entry.key
         then, now = (image.topics.key_of(name) for image in (self.earlier, self.current))
         if kind == TOPIC and None in (then, now):
+            parts = _grouped(entry, lambda value: self._reason(entry.key, value[0]))
+            yield from (Difference(part, repair) for repair, part in parts if repair)
             return
         for repair, part in _grouped(entry, lambda value: self._config_repair(kind, name, value)):
             danger = min(_danger(kind, value) for value in part.values)
@@ -194,17 +213,14 @@ class Remaining:
         another = self._another_topic(name) if kind == TOPIC else None
         if reason := another or self._changed_again((kind, name), key):
             return reason
-        if key in (*THROTTLES, *RATES):
-            return Repair("It belongs to a move of replicas, whose command removes it at the end.")
-        if kind == TOPIC:
-            return self._restore("--all", "--only", "configs")
-        if kind == BROKER and is_forbidden(self.current, name, key, then):
-            return Repair(
-                f"Eligible leader replicas need one {MIN_ISR} for all brokers, and forbid this change."
-            )
-        if kind == BROKER and key in topic_keys():
-            return self._restore("--broker", name) if name else self._restore("--broker-defaults")
-        if kind == BROKER and key.startswith(GUARDRAIL_PREFIX) and not name:
+        excluded = exclusion(self.current, (kind, name), key, then)
+        if excluded is None:
+            broker = ("--broker", name) if name else ("--broker-defaults",)
+            selectors = ("--all", "--only", "configs") if kind == TOPIC else broker
+            return self._reason((kind, name), key) or self._restore(*selectors)
+        if excluded in (Exclusion.THROTTLE, Exclusion.ELIGIBLE_LEADERS):
+            return _because(excluded)
+        if excluded is Exclusion.GUARDRAIL:
             guardrail, earlier = (
                 key.removeprefix(GUARDRAIL_PREFIX),
                 self.earlier.configs.of(kind, name).get(key),
@@ -216,6 +232,10 @@ class Remaining:
                 "Its earlier value cannot be printed. Set it yourself, with `quorate configs alter`."
             )
         return None if kind in _CONFIG_OPTIONS else Repair("No command changes this kind of config.")
+
+
+def _because(why: str) -> Repair:
+    return Repair(f"Reason: {why}.")
 
 
 def _grouped[Key](entry: Entry, key_of: Callable[[Value], Key]) -> list[tuple[Key, Entry]]:

@@ -12,6 +12,7 @@ import trio
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.console import history_views, sources, state_views
 from quorate.console.query import Query
+from quorate.console.site import console_site
 from quorate.disks.metadata_logs.new_directory import sealed
 from quorate.history.replay import History
 from quorate.metadata.command_errors import Refused
@@ -211,7 +212,7 @@ class Cluster:
         self._is_released.set()
 
     def _reader(self, session, *, oldest=False):
-        reader = SimpleNamespace(oldest=oldest, offset=0, high_watermark=None, is_kafka=False)
+        reader = SimpleNamespace(oldest=oldest, offset=0, high_watermark=None, log_start=0, is_kafka=False)
         reader.next = functools.partial(self._next, reader)
         self.readers.append(reader)
         return reader
@@ -233,6 +234,25 @@ class Cluster:
         batch = next(batch for batch in self.log.batches if batch.base_offset == reader.offset)
         reader.offset = batch.end_offset
         return batch
+
+
+async def test_the_page_is_told_when_the_leader_deletes_the_start_of_its_log(log, monkeypatch):
+    cluster = Cluster(log, monkeypatch)
+    source = cluster.source
+    cluster.release(log.end)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(source.run)
+        await cluster.polled_at_end.wait()
+        version = source.status()["settings_version"]
+        cluster.readers[0].log_start = log.end
+        with trio.fail_after(60):
+            while source.status()["settings_version"] == version:
+                await source.wait_for_change()
+        nursery.cancel_scope.cancel()
+
+    page = await console_site([source], None).reads["history"]({"kind": "config"})
+    change = page["steps"][0]["changes"][0]
+    assert (change["restore"], "no longer retain" in change["restore_notes"][0]) == (None, True)
 
 
 async def test_a_cluster_is_followed_while_its_history_loads(log, monkeypatch):

@@ -90,7 +90,7 @@ def test_a_difference_has_the_command_that_repairs_it(change, before, command):
         (lambda log: [user("app", b"other")], [], "no password"),
         (lambda log: [r.RemoveUserScramCredentialRecord(name="app", mechanism=1)], [], "no password"),
         (lambda log: [feature(1)], [], "lowers no feature level"),
-        (lambda log: [shared(MIN_ISR, "2")], [feature(1)], "Eligible leader replicas"),
+        (lambda log: [shared(MIN_ISR, "2")], [feature(1)], "eligible leader replicas"),
         (
             lambda log: [config("orders", "leader.replication.throttled.replicas", "*")],
             [],

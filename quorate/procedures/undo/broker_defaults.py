@@ -1,4 +1,4 @@
-"""Tells which broker configs a restore brings back, and what that risks for the topics that inherit them (pure)."""
+"""Finds the brokers' defaults of topic configs, and what their restore risks for the inheriting topics (pure)."""
 
 import functools
 from collections import defaultdict
@@ -12,7 +12,6 @@ from quorate.metadata.configs.losses import LOSSES
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
-from quorate.metadata.records.features import ELR_VERSION
 from quorate.procedures.undo.topic_risks import topic_risks
 
 RISKY_KEYS = (*LOSSES, MIN_ISR)
@@ -34,15 +33,6 @@ def topic_keys() -> Mapping[str, str]:
 def changed_defaults(broker_keys: Iterable[str]) -> set[str]:
     """Returns the topic configs with a risk whose defaults are among these keys."""
     return {topic_keys()[key] for key in broker_keys if topic_keys().get(key) in RISKY_KEYS}
-
-
-def is_forbidden(image: MetadataImage, broker: str, key: str, value: str | None) -> bool:
-    """Whether eligible leader replicas forbid a change: they need one min.insync.replicas for all brokers."""
-    return key == MIN_ISR and image.features.level(ELR_VERSION) > 0 and (bool(broker) or value is None)
-
-
-def can_restore(image: MetadataImage, broker: str, key: str, value: str | None) -> bool:
-    return key in topic_keys() and not is_forbidden(image, broker, key, value)
 
 
 def default_risks(image: MetadataImage, name: str, values: Values, static: Mapping[str, Values]) -> list[str]:

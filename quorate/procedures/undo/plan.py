@@ -2,6 +2,7 @@
 
 import functools
 import uuid
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -12,19 +13,22 @@ from quorate.admin.text.acl_text import acl_sentence
 from quorate.admin.text.wording import first_names
 from quorate.metadata.acls.permissions import Acl, Permission, Resource
 from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.guardrails import Violation
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.records.redaction import is_secret_config
-from quorate.procedures.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS
 from quorate.procedures.undo.acl_order import AclStep, ByScope, Scope, ordered_steps
-from quorate.procedures.undo.broker_defaults import can_restore, changed_defaults, default_risks
-from quorate.procedures.undo.selection import Selection, SingleChange
+from quorate.procedures.undo.broker_defaults import changed_defaults, default_risks
+from quorate.procedures.undo.exclusions import Exclusion, exclusion
+from quorate.procedures.undo.guardrail_check import violation
+from quorate.procedures.undo.selection import Item, Selection, SingleChange
 from quorate.procedures.undo.topic_risks import topic_risks
 
-THROTTLES: Final = (LEADER_REPLICAS, FOLLOWER_REPLICAS)
 ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"
 _ACCEPT: Final = "To restore it anyway, add --accept-risks"
 _ANOTHER_ID: Final = "the topic has another id now"
+_NEW_TOPIC: Final = "the topic did not exist before, and a restore removes no topic"
+_TWICE: Final = "its batch has changed it twice, so the state in between was never in effect"
 
 
 @attrs.frozen(kw_only=True)
@@ -39,6 +43,8 @@ class NodeSettings:
     """The active controller's allow.everyone.if.no.acl.found, or None if it is unknown."""
     is_closed: bool = False
     """Whether that key is known to be false on all brokers too, which decide on topics and groups."""
+    ignores_guardrails: bool = False
+    """Whether the active controller is known to be a Kafka controller."""
 
 
 type Changes = Mapping[str, tuple[Any, Any]]
@@ -66,11 +72,23 @@ class QuotaStep(NamedTuple):
 type Step = TopicStep | BrokerStep | QuotaStep | AclStep
 
 
+def items_of(step: Step) -> list[Item]:
+    return [(step.acl, None)] if isinstance(step, AclStep) else [(_owner(step), key) for key in step.changes]
+
+
+def _owner(step: TopicStep | BrokerStep | QuotaStep) -> Any:
+    if isinstance(step, QuotaStep):
+        return step.entity
+    return TOPIC if isinstance(step, TopicStep) else BROKER, step.name
+
+
 @attrs.define
 class Plan:
     steps: list[Step] = attrs.Factory(list)
     left_out: list[tuple[Step, str]] = attrs.Factory(list)
-    """The selected changes that are not undone, each with the reason."""
+    """The selected changes that are not undone, each with the reason, which may be an `Exclusion`."""
+    violations: list[tuple[TopicStep | BrokerStep, Violation]] = attrs.Factory(list)
+    """The steps that a guardrail is expected to refuse, including those that are left out for a risk."""
     risks: list[str] = attrs.Factory(list)
     """The risks that need --accept-risks, whether it is given or not."""
     deleted_topics: list[str] = attrs.Factory(list)
@@ -99,6 +117,8 @@ def plan_restore(
     planner.plan_quotas()
     if selection.has_acls() and (change is None or change.acls):
         planner.plan_acls()
+        if change:
+            planner.leave_out_repeated_acls(change)
     return planner.plan
 
 
@@ -108,7 +128,7 @@ def all_steps(
     """Returns every change that a selection could restore, whether it is safe or not."""
     brokers = sorted({*earlier.configs.names(BROKER), *current.configs.names(BROKER)})
     plan = plan_restore(earlier, current, Selection(everything=True, brokers=brokers), NodeSettings(), change)
-    return [*plan.steps, *(step for step, _ in plan.left_out)]
+    return [*plan.steps, *(step for step, why in plan.left_out if not isinstance(why, Exclusion))]
 
 
 def _restored(current: Mapping[str, Any], changes: Changes) -> dict[str, Any]:
@@ -136,26 +156,26 @@ class _Planner:
         if self.change:
             keys = then = self.change.previous.get(owner, {})
         pairs = {key: (now.get(key), then.get(key)) for key in sorted(keys)}
-        return {key: pair for key, pair in pairs.items() if pair[0] != pair[1] and key not in THROTTLES}
+        return {key: pair for key, pair in pairs.items() if pair[0] != pair[1]}
 
-    def _without_later_changes[Kind: (TopicStep, BrokerStep, QuotaStep)](
-        self, owner: Any, step: Kind
-    ) -> Kind:
-        """Leaves out the keys that have changed again since the single change, and returns the rest of the step."""
-        if self.change is None:
-            return step
-        rest = {}
-        for key, pair in step.changes.items():
-            why = self._why_outdated((owner, key))
-            if owner[0] == TOPIC and is_secret_config(TOPIC, key):
-                why = "its earlier value is hidden. Restore it with --at"
-            if why:
-                self.plan.left_out.append((step._replace(changes={key: pair}), why))
-            else:
-                rest[key] = pair
-        return step._replace(changes=rest)
+    def _restorable_part[Kind: (TopicStep, BrokerStep, QuotaStep)](self, step: Kind) -> Kind:
+        """Leaves out each key that cannot return, with its reason, and returns the rest of the step."""
+        by_reason: defaultdict[str | None, dict[str, Any]] = defaultdict(dict)
+        for key, (now, then) in step.changes.items():
+            why = self._why_outdated((_owner(step), key))
+            if not isinstance(step, QuotaStep):
+                why = why or self._why_config_stays(_owner(step), key, then)
+            by_reason[why][key] = now, then
+        self.plan.left_out += [(step._replace(changes=part), why) for why, part in by_reason.items() if why]
+        return step._replace(changes=by_reason[None])
 
-    def _why_outdated(self, item: tuple[Any, str | None]) -> str | None:
+    def _why_config_stays(self, resource: tuple[int, str], key: str, then: str | None) -> str | None:
+        if excluded := exclusion(self.current, resource, key, then):
+            return excluded
+        is_hidden = self.change is not None and is_secret_config(resource[0], key)
+        return "its earlier value is hidden. Restore it with --at" if is_hidden else None
+
+    def _why_outdated(self, item: Item) -> str | None:
         offset = self.change.changed_again.get(item) if self.change else None
         return None if offset is None else f"it has changed again, at offset {offset}"
 
@@ -170,9 +190,12 @@ class _Planner:
         keys = (self._before.topics.key_of(name), self.current.topics.key_of(name))
         return None not in keys and keys[0] != keys[1]
 
-    def _add_risky(self, step: Step, risks: Sequence[str], advice: str = "") -> bool:
+    def _add_risky(self, step: TopicStep | BrokerStep, risks: Sequence[str], advice: str = "") -> bool:
         """Adds the step, or leaves it out if it has a risk that is not accepted. Returns whether it is added."""
         self.plan.risks += risks
+        values = {key: then for key, (_, then) in step.changes.items()}
+        if not self.settings.ignores_guardrails and (broken := violation(self.current, _owner(step), values)):
+            self.plan.violations.append((step, broken))
         if risks and not self.selection.accepts_risks:
             self.plan.left_out.append((step, f"{'; '.join(risks)}. {advice}{_ACCEPT}"))
             return False
@@ -191,12 +214,7 @@ class _Planner:
     def plan_brokers(self) -> None:
         for name in sorted(self._selected_brokers()):
             now, then = (image.configs.of(BROKER, name) for image in (self.current, self.earlier))
-            changes = {
-                key: pair
-                for key, pair in self._changes((BROKER, name), now, then).items()
-                if can_restore(self.current, name, key, pair[1])
-            }
-            step = self._without_later_changes((BROKER, name), BrokerStep(name, changes))
+            step = self._restorable_part(BrokerStep(name, self._changes((BROKER, name), now, then)))
             if step.changes:
                 values = _restored(now, step.changes)
                 risks = default_risks(self.current, name, values, self.settings.static)
@@ -234,27 +252,29 @@ class _Planner:
         selection, plan = self.selection, self.plan
         for _, _, name in sorted(selection.resources):
             is_new = self._before.topics.key_of(name) is None and self.current.topics.key_of(name) is not None
-            if is_new and selection.names_topic(name) and selection.has_topic(name):
+            if is_new and selection.names_topic(name) and selection.has_topic(name) and not self.change:
+                keys = ", ".join(sorted(self.current.configs.of(TOPIC, name)))
                 plan.warnings.append(
-                    f"topic {name} did not exist in the earlier state, so its configs stay. "
+                    f"topic {name} did not exist in the earlier state, so its configs stay{keys and f': {keys}'}. "
                     "If it was deleted and created again, choose a state before the deletion"
                 )
         names = self._before.topics.names()
         if self.change:
             changed = {key for kind, key in self.change.subjects if kind == "topic"}
-            names = [*filter(self._before.topics.key_of, sorted({*changed, *self.change.names(TOPIC)}))]
+            names = sorted({*changed, *self.change.names(TOPIC)})
         for name in filter(selection.has_topic, names):
             topic, now = self.current.topics.by_name(name), self.current.configs.of(TOPIC, name)
-            if topic is None:
+            if topic is None and self._before.topics.key_of(name):
                 plan.deleted_topics.append(name)
             elif changes := self._changes((TOPIC, name), now, self.earlier.configs.of(TOPIC, name)):
-                self._plan_topic(TopicStep(name, topic.id, changes), now)
+                self._plan_topic(TopicStep(name, topic.id if topic else None, changes), now)
 
     def _plan_topic(self, step: TopicStep, now: Values) -> None:
-        if why := self._why_another_topic(step.name):
+        is_new = self._before.topics.key_of(step.name) is None
+        if why := _NEW_TOPIC if is_new else self._why_another_topic(step.name):
             self.plan.left_out.append((step, why))
             return
-        step = self._without_later_changes((TOPIC, step.name), step)
+        step = self._restorable_part(step)
         if not step.changes:
             return
         restored = _restored(now, step.changes)
@@ -272,7 +292,7 @@ class _Planner:
             entities = {key for kind, key in self.change.subjects if kind == "quota"}
         for entity in filter(self.selection.has_entity, sorted(entities, key=repr)):
             changes = self._changes(entity, self.current.quotas.of(entity), self.earlier.quotas.of(entity))
-            step = self._without_later_changes(entity, QuotaStep(entity, changes))
+            step = self._restorable_part(QuotaStep(entity, changes))
             if step.changes:
                 self.plan.steps.append(step)
 
@@ -280,8 +300,7 @@ class _Planner:
         """Yields the selected differences. The cluster's come last, so that the operator keeps its rights longest."""
         different = then ^ now
         if self.change:
-            before = self.change.before.acls.ids
-            different = {acl for acl in different & self.change.acls if (acl in before) == (acl in then)}
+            different = {acl for acl in different & self.change.acls if self._was_in_effect(acl)}
         removes = self.selection.removes_added_acls or self.change is not None
         for acl in sorted(
             different, key=lambda acl: (acl.resource_type == Resource.CLUSTER, attrs.astuple(acl))
@@ -291,6 +310,16 @@ class _Planner:
                 yield step
             elif not step.adds and (is_selected or acl.permission_type == Permission.DENY):
                 self.plan.kept_acls.append(acl)
+
+    def _was_in_effect(self, acl: Acl) -> bool:
+        """Whether an ACL had the same state before the single change as before that change's batch."""
+        return (acl in self._before.acls.ids) == (acl in self.earlier.acls.ids)
+
+    def leave_out_repeated_acls(self, change: SingleChange) -> None:
+        for acl in sorted(filter(self.selection.has_acl, change.acls), key=attrs.astuple):
+            step = AclStep(acl, adds=acl in change.before.acls.ids)
+            if not self._was_in_effect(acl) and step.adds != (acl in self.current.acls.ids):
+                self.plan.left_out.append((step, _TWICE))
 
     def plan_acls(self) -> None:
         plan, allows_everyone = self.plan, self.settings.allows_everyone

@@ -13,7 +13,7 @@ from quorate.admin.client.min_isr import MIN_ISR
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
-from quorate.cluster.log_leader import find_leader
+from quorate.cluster.log_leader import Leader, find_leader
 from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.permissions import Resource
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
@@ -45,7 +45,10 @@ async def read_settings(session: Session, image: MetadataImage, *, for_acls: boo
     layers = await broker_layers(session, addresses, MIN_ISR)
     brokers = sorted(map(str, image.cluster.brokers))
     values = [inherited(layers[id], RISKY_KEYS) if id in layers else {} for id in brokers]
-    allows_everyone = await _leader_allows_everyone(session) if for_acls else None
+    leader = await _leader(session) if for_acls or image.configs.guardrails else None
+    allows_everyone = None
+    if leader and for_acls:
+        (allows_everyone,) = await _allow_everyone(session, {leader.node_id: leader.address})
     is_closed = allows_everyone is False and all(id in addresses for id in brokers)
     if is_closed:
         nodes = {int(id): addresses[id] for id in brokers}
@@ -58,15 +61,15 @@ async def read_settings(session: Session, image: MetadataImage, *, for_acls: boo
         },
         allows_everyone=allows_everyone,
         is_closed=is_closed,
+        ignores_guardrails=leader is not None and leader.is_kafka,
     )
 
 
-async def _leader_allows_everyone(session: Session) -> bool | None:
+async def _leader(session: Session) -> Leader | None:
     try:
-        leader = await find_leader(session)
+        return await find_leader(session)
     except REQUEST_ERRORS:
         return None
-    return (await _allow_everyone(session, {leader.node_id: leader.address}))[0]
 
 
 async def _allow_everyone(session: Session, nodes: Mapping[int, Address]) -> list[bool | None]:

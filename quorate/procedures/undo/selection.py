@@ -64,6 +64,11 @@ class Selection:
     def has_topic(self, name: str) -> bool:
         return "configs" in self.kinds and not self.principals and (self.everything or self.names_topic(name))
 
+    def has_group(self, name: str) -> bool:
+        """Whether a group's configs are meant. No restore changes them, but it names those that differ."""
+        is_named = (Resource.GROUP, Pattern.LITERAL, name) in self.resources
+        return "configs" in self.kinds and not self.principals and is_named
+
     def has_entity(self, entity: QuotaKey) -> bool:
         return "quotas" in self.kinds and (
             entity in self.entities or (self.everything and not self.principals)

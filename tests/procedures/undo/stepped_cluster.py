@@ -51,8 +51,10 @@ def replayed(image, *records):
 
 
 class SteppedCluster:
-    def __init__(self, *names):
+    def __init__(self, *names, brokers=1):
         self.node = controller_with_broker()
+        for id in range(2, brokers + 1):
+            self.node.broker(id)
         if names:
             self.node.call(create(*names))
 
@@ -103,7 +105,7 @@ class SteppedCluster:
 
     @property
     def broker(self):
-        return str(*self.image.cluster.brokers)
+        return str(min(self.image.cluster.brokers))
 
     def plan(self, earlier, selection, brokers=None, *, current=None, change=None, **known):
         known.setdefault("static", {self.broker: defaults()})

@@ -5,6 +5,7 @@ import pytest
 from quorate.metadata import records as r
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records.features import ELR_VERSION
+from quorate.procedures.undo.exclusions import Exclusion
 from quorate.procedures.undo.plan import BrokerStep
 from quorate.procedures.undo.selection import Selection
 from tests.history.logs import config
@@ -29,7 +30,8 @@ def test_only_the_defaults_of_topic_configs_are_restored_and_not_by_all():
     assert cluster.plan(earlier, Selection(everything=True)).is_empty()
     assert cluster.plan(earlier, Selection(brokers=[cluster.broker])).is_empty()
     plan = cluster.plan(earlier, SHARED)
-    assert (plan.steps, plan.left_out) == ([BrokerStep("", {RETENTION: ("5", "9000")})], [])
+    assert plan.steps == [BrokerStep("", {RETENTION: ("5", "9000")})]
+    assert plan.left_out == [(BrokerStep("", {"log.cleaner.threads": ("2", None)}), Exclusion.NOT_A_DEFAULT)]
     cluster.run(plan.steps)
     assert dict(cluster.image.configs.of(BROKER, "")) == {RETENTION: "9000", "log.cleaner.threads": "2"}
 
@@ -102,7 +104,51 @@ def test_eligible_leader_replicas_keep_one_min_isr_for_all_brokers(is_own, then,
     image = replayed(cluster.image, r.FeatureLevelRecord(name=ELR_VERSION, feature_level=1))
     earlier, current = (replayed(image, config(name, MIN_ISR, value, BROKER)) for value in (then, "2"))
     plan = cluster.plan(earlier, Selection(brokers=[name], accepts_risks=True), current=current)
-    assert (len(plan.steps), plan.left_out) == (restores, [])
+    assert len(plan.steps) == restores
+    assert [why for _, why in plan.left_out] == [Exclusion.ELIGIBLE_LEADERS] * (not restores)
+
+
+@pytest.mark.parametrize("odd", ["1", "2", "3", None])
+@pytest.mark.parametrize(
+    ("static", "dynamic", "reason"),
+    [
+        ({RETENTION: "5"}, {}, "falls from 9000 to 5"),
+        (None, {}, "not every broker has described its defaults"),
+        ({RETENTION: "5", "log.cleanup.policy": "compact"}, {"log.cleanup.policy": "delete"}, "to 5"),
+    ],
+)
+def test_a_risk_on_any_one_broker_leaves_the_shared_default_out(odd, static, dynamic, reason):
+    cluster = SteppedCluster("orders", brokers=3)
+    cluster.configure(odd or "1", dynamic, BROKER)
+    earlier = cluster.image
+    cluster.configure("", {RETENTION: "9000"}, BROKER)
+    configs = {id: static if id == odd else {} for id in "123"}
+    plan = cluster.plan(
+        earlier, SHARED, static={id: defaults(own) for id, own in configs.items() if own is not None}
+    )
+    assert (len(plan.steps), [reason in why for _, why in plan.left_out]) == ((0, [True]) if odd else (1, []))
+
+
+@pytest.mark.parametrize("inheriting", ["1", "2", "3", None])
+def test_the_shared_default_is_a_risk_while_any_broker_lacks_its_own(inheriting):
+    cluster = SteppedCluster("orders", brokers=3)
+    for id in {*"123"} - {inheriting}:
+        cluster.configure(id, {RETENTION: "7"}, BROKER)
+    cluster.configure("", {RETENTION: "5"}, BROKER)
+    earlier = cluster.image
+    cluster.configure("", {RETENTION: "9"}, BROKER)
+    plan = cluster.plan(earlier, SHARED, static=dict.fromkeys("123", defaults()))
+    assert ["falls from 9 to 5" in why for _, why in plan.left_out] == [True] * bool(inheriting)
+
+
+@pytest.mark.parametrize("odd", ["1", "2", "3", None])
+def test_a_risk_on_any_one_broker_leaves_a_topics_config_out(odd):
+    cluster = SteppedCluster("orders", brokers=3)
+    earlier = cluster.image
+    cluster.configure("orders", {"retention.ms": "9000"})
+    inherited = [defaults({RETENTION: "5"} if id == odd else {}) for id in "123"]
+    plan = cluster.plan(earlier, Selection(everything=True), inherited)
+    assert ["falls from 9000 to 5" in why for _, why in plan.left_out] == [True] * bool(odd)
 
 
 def test_the_reason_names_the_other_run_that_removes_the_risk():

@@ -195,7 +195,7 @@ def test_a_topic_that_did_not_exist_keeps_its_configs():
         [],
         [
             (
-                "topic orders did not exist in the earlier state, so its configs stay. "
+                "topic orders did not exist in the earlier state, so its configs stay: retention.ms. "
                 "If it was deleted and created again, choose a state before the deletion"
             )
         ],

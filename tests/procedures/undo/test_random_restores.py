@@ -138,7 +138,9 @@ def restore_randomly(seed):
         image, previous = delta.apply(image.provenance), image
         assert image.acls == previous.acls or not access(image) - permitted, "new access"
 
-    left_out = [step for step, _ in plan.left_out]
+    left_out = [
+        step for step, _ in plan.left_out if isinstance(step, AclStep) or {*step.changes} != {THROTTLE}
+    ]
     held_back = {step.acl for step in left_out if isinstance(step, AclStep)}
     assert set(after.acls.ids) ^ expected_acls(earlier, before, selection) == held_back
     same_topics = all(earlier.topics.key_of(topic) == before.topics.key_of(topic) for topic in TOPICS)

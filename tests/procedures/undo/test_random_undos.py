@@ -1,4 +1,7 @@
-"""Restores the brokers' defaults, or undoes one change, after random changes on the real controller."""
+"""Restores the brokers' defaults, or undoes one change, after random changes on the real controller.
+
+Its three brokers differ in their static and their dynamic configs.
+"""
 
 import itertools
 import math
@@ -15,12 +18,18 @@ from tests.procedures.undo.stepped_cluster import SteppedCluster, defaults, repl
 from tests.rigs.sizes import size
 
 VALUES = {"retention.ms": ("1000", "5000", "-1"), "cleanup.policy": ("delete", "compact", "compact,delete")}
-STATIC = {"log.retention.ms": "3000", "log.cleanup.policy": "delete"}
+STATIC = {
+    "1": {"log.retention.ms": "9000", "log.cleanup.policy": "delete"},
+    "2": {"log.retention.ms": "500", "log.cleanup.policy": "delete"},
+    "3": {"log.retention.ms": "3000", "log.cleanup.policy": "compact"},
+}
 
 
 def effective(image, topic, broker, key):
     layers = (image.configs.of(BROKER, name).get(f"log.{key}") for name in (broker, ""))
-    return next(filter(None, (image.configs.of(TOPIC, topic).get(key), *layers, STATIC[f"log.{key}"])))
+    return next(
+        filter(None, (image.configs.of(TOPIC, topic).get(key), *layers, STATIC[broker][f"log.{key}"]))
+    )
 
 
 def kept(image, topic, broker):
@@ -44,7 +53,7 @@ def change(rng, cluster, pool):
         case 2:
             cluster.configure(rng.choice(TOPICS), values)
         case _:
-            name = rng.choice(("", "", cluster.broker))
+            name = rng.choice(("", "", "", *STATIC))
             cluster.configure(name, {f"log.{key}": value for key, value in values.items()}, BROKER)
 
 
@@ -61,15 +70,20 @@ def interruptions(image, batches):
 
 def undo_randomly(seed):
     rng = random.Random(seed)
-    pool, cluster = random_acls(rng, rng.sample(RESOURCES, 3)), SteppedCluster(*TOPICS)
+    pool, cluster = random_acls(rng, rng.sample(RESOURCES, 3)), SteppedCluster(*TOPICS, brokers=len(STATIC))
     images = [cluster.image]
     while len(images) < 14:
         change(rng, cluster, pool)
         images += [cluster.image] * (items(cluster.image) != items(images[-1]))
     at, before, first_batch = rng.randrange(1, len(images)), cluster.image, len(cluster.node.log)
-    earlier, broker, accepts_risks = images[at - 1], cluster.broker, rng.random() < 0.5
-    inherited = {f"log.{key}": effective(before, "none", broker, key) for key in VALUES}
-    settings = {"brokers": [defaults(inherited)], "static": {broker: defaults(STATIC)}}
+    earlier, accepts_risks = images[at - 1], rng.random() < 0.5
+    inherited = [
+        {f"log.{key}": effective(before, "none", broker, key) for key in VALUES} for broker in STATIC
+    ]
+    settings = {
+        "brokers": [*map(defaults, inherited)],
+        "static": {broker: defaults(static) for broker, static in STATIC.items()},
+    }
     if rng.random() < 0.6:
         selection = Selection(everything=True, accepts_risks=accepts_risks)
         plan = cluster.plan_change(images[at].offset, selection, **settings)
@@ -78,7 +92,7 @@ def undo_randomly(seed):
         ]
         selected = {*steps[0]}.difference(*steps[1:])
     else:
-        name = rng.choice(("", broker))
+        name = rng.choice(("", "", *STATIC))
         plan = cluster.plan(earlier, Selection(brokers=[name], accepts_risks=accepts_risks), **settings)
         selected = {(BROKER, name, f"log.{key}") for key in VALUES}
     cluster.run(plan.steps)
@@ -89,7 +103,7 @@ def undo_randomly(seed):
     )
     for image in interruptions(before, cluster.node.log[first_batch:]):
         assert permitted is None or not access(image) - permitted, "new access"
-        for topic in TOPICS:
+        for topic, broker in itertools.product(TOPICS, STATIC):
             ends = [kept(end, topic, broker) for end in ((before, after) if accepts_risks else (before,))]
             assert all(
                 now >= min(limits) for now, *limits in zip(kept(image, topic, broker), *ends, strict=True)

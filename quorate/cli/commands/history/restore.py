@@ -177,7 +177,7 @@ async def restore(
 
     Names are exact, so name prefixed and wildcard ACLs and default quotas themselves. --user, --client and --ip select
     quotas. Config keys and quotas that were added since are removed. It creates no topic, restores no credential, and
-    keeps replication throttles. With --all, it ends with what still differs. It exits with 1 if it leaves out a
+    keeps replication throttles. It ends with what still differs in the selection. It exits with 1 if it leaves out a
     selected change. If it is interrupted, repeat it.
     """
     selection, printer = selectors.selection(quotas, is_of_change=offset is not None), session.printer
@@ -193,7 +193,10 @@ async def restore(
     report = Report(plan, selection, earlier, current.image, change, dry_run=dry_run)
     if plan.steps and not (dry_run or yes):
         check_can_confirm()
-        confirm(report.lines(), f"Make {plural(len(plan.steps), 'change')}?")
+        confirm(
+            [*report.lines(), *report.outlook(report.remaining(None))],
+            f"Make {plural(len(plan.steps), 'change')}?",
+        )
         change, _, current = (
             await log.change_at(change.offset) if change else (None, None, await log.current())
         )
@@ -212,7 +215,7 @@ async def restore(
     except BaseException:
         printer.warn([f"the restore was interrupted; to finish it, {report.repetition}"])
         raise
-    remaining = report.remaining(results)
+    remaining = report.remaining(None if dry_run else results)
     document = {} if printer.is_text else report.document(results, remaining)
     printer.show(document, *report.summary(results, remaining))
     errors = [
@@ -221,7 +224,7 @@ async def restore(
         if item.error_code is not ErrorCode.none
     ]
     check_items("accepted", errors, len(plan.steps), f"remove the cause, and {report.repetition}")
-    if count := len(plan.left_out) + len(plan.deleted_topics):
+    if count := report.missed_count:
         raise Refused(f"The plan leaves out {plural(count, 'selected change')}, and gives the reasons.")
-    if change and remaining and selection.everything and not (selectors.only or selection.principals):
+    if report.leaves_part_of_change(remaining):
         raise Refused("A restore cannot undo all of this change. The list says what remains.")

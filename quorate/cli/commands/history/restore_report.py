@@ -3,7 +3,7 @@
 import functools
 import textwrap
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from itertools import zip_longest
 from typing import Any, Final
 
@@ -17,6 +17,7 @@ from quorate.cli.terminal.command_line import related
 from quorate.history.entries import Entry
 from quorate.history.reader import LoadedState
 from quorate.history.remaining import Danger, Difference, Remaining, Repair, creation_command
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
@@ -24,9 +25,10 @@ from quorate.metadata.printable import Lines
 from quorate.metadata.records.declare import REDACTED
 from quorate.metadata.records.redaction import is_secret_config
 from quorate.procedures.undo.acl_order import AclStep
-from quorate.procedures.undo.plan import BrokerStep, Plan, QuotaStep, Step, TopicStep, all_steps
+from quorate.procedures.undo.exclusions import Exclusion
+from quorate.procedures.undo.plan import BrokerStep, Plan, QuotaStep, Step, TopicStep, all_steps, items_of
 from quorate.procedures.undo.result import after_steps
-from quorate.procedures.undo.selection import Selection, SingleChange
+from quorate.procedures.undo.selection import KINDS, Item, Selection, SingleChange
 
 _MAX_UNSELECTED: Final = 10
 _MAX_LISTED: Final = 100
@@ -69,21 +71,76 @@ class Report:
         is_missed = self.plan.is_empty() and not self.selection.everything
         return all_steps(self.earlier.image, self.current, self.change) if is_missed else ()
 
-    def remaining(self, results: Sequence[Any]) -> list[Difference] | None:
-        """Returns what differs after the accepted steps, for --all and for brokers. A dry run accepts all."""
-        if not (self.selection.everything or self.selection.brokers):
-            return None
-        done = zip(self.plan.steps, results, strict=False)
-        steps = (
-            self.plan.steps
-            if self.dry_run
-            else [step for step, item in done if item.error_code is ErrorCode.none]
+    @property
+    def missed_count(self) -> int:
+        """The selected changes that make the command fail. A throttle counts only as a part of a single change:
+        otherwise every move of replicas would fail the restores during and after it.
+        """
+        missed = [why for _, why in self.plan.left_out if self.change or why is not Exclusion.THROTTLE]
+        return len(missed) + len(self.plan.deleted_topics)
+
+    @property
+    def warnings(self) -> list[str]:
+        refusals = (
+            f"expect the controller to refuse to {step_title(step)}. {broken.message.removesuffix('.')}"
+            for step, broken in self.plan.violations
         )
-        remaining = Remaining(
-            self._before, after_steps(self.current, steps), self._source, self.change
-        ).differences()
-        resources = {("config", (BROKER, name)) for name in self.selection.brokers}
-        return [part for part in remaining if not resources or (part.entry.kind, part.entry.key) in resources]
+        return [*self.plan.warnings, *refusals]
+
+    def remaining(self, results: Sequence[Any] | None) -> list[Difference]:
+        """Returns what differs in the selection after the accepted steps. Without results, all count as accepted."""
+        reasons = {item: why for step, why in self.plan.left_out for item in items_of(step)}
+        done = list[Step]()
+        for step, result in zip_longest(self.plan.steps, results or ()):
+            if results is None or (result and result.error_code is ErrorCode.none):
+                done.append(step)
+            else:
+                why = "the controller has rejected it" if result else "an earlier ACL was rejected"
+                reasons |= dict.fromkeys(items_of(step), why)
+        restored = after_steps(self.current, done)
+        parts = Remaining(self._before, restored, self._source, self.change, reasons).differences()
+        selected = [part for part in parts if self._is_selected(part, reasons)]
+        # Selectors that miss all of a change must not make it look undone.
+        is_missed = self.change and not selected and self.plan.is_empty() and not self.unselected
+        return parts if is_missed else selected
+
+    def _is_selected(self, part: Difference, reasons: Container[Item]) -> bool:
+        selection, kind, key = self.selection, part.entry.kind, part.entry.key
+        if selection.everything or any(item in reasons for item in part.items):
+            return True
+        return self._is_of_selected_group(part) or (kind == "topic" and key in self._deleted_topics)
+
+    def _is_of_selected_group(self, part: Difference) -> bool:
+        kind, key = part.entry.kind, part.entry.key
+        return kind == "config" and key[0] == ResourceType.GROUP and self.selection.has_group(key[1])
+
+    def leaves_part_of_change(self, remaining: Sequence[Difference]) -> bool:
+        """Whether a selected part of a single change remains, even one that the plan has no step for."""
+        selection = self.selection
+        if self.change is None:
+            return False
+        if not selection.everything or selection.principals:
+            return any(map(self._is_of_selected_group, remaining))
+        has_all_kinds = {*selection.kinds} == {*KINDS}
+        return any(has_all_kinds or f"{part.entry.kind}s" in selection.kinds for part in remaining)
+
+    @functools.cached_property
+    def _deleted_topics(self) -> set[str]:
+        return set(self.plan.deleted_topics)
+
+    def outlook(self, remaining: Sequence[Difference]) -> list[str]:
+        """Lists what would differ after the plan. For a narrow selection, it does not repeat the plan's reasons."""
+        if not self.selection.everything:
+            named = {item for step, _ in self.plan.left_out for item in items_of(step)}
+            remaining = [
+                part
+                for part in remaining
+                if not (part.entry.kind == "topic" and part.entry.key in self._deleted_topics)
+                and (part.repair.command or named.isdisjoint(part.items))
+            ]
+        return (
+            ["After this plan, these would still differ:", *_remaining_lines(remaining)] if remaining else []
+        )
 
     @property
     def _before(self) -> MetadataImage:
@@ -115,22 +172,20 @@ class Report:
         if self.unselected:
             lines += ["", f"Not selected: {plural(len(self.unselected), 'change')}, such as"]
             lines += [line for step in self.unselected[:_MAX_UNSELECTED] for line in _step_lines(step)]
-        for warning in plan.warnings:
+        for warning in self.warnings:
             lines += ["", *_wrapped(f"Warning: {warning}.", 0)]
         return [*lines, ""]
 
-    def summary(self, results: Sequence[Any], remaining: Sequence[Difference] | None) -> list[str]:
+    def summary(self, results: Sequence[Any], remaining: Sequence[Difference]) -> list[str]:
         lines = [self._outcome(results, has_remaining=bool(remaining))]
         if self._has_time and self.dry_run and self.plan.steps:
             lines.append(f"To get this plan again, give {' '.join(self._source)} instead of the time.")
         elif self._has_time and (self.plan.left_out or self.plan.kept_acls or self.unselected):
             lines.append(f"To restore more of this state, give {' '.join(self._source)} instead of the time.")
-        if remaining:
-            lines += [
-                "",
-                "After this plan, these would still differ:" if self.dry_run else "Still different:",
-            ]
-            lines += _remaining_lines(remaining)
+        if self.dry_run and (outlook := self.outlook(remaining)):
+            lines += ["", *outlook]
+        elif remaining and not self.dry_run:
+            lines += ["", "Still different:", *_remaining_lines(remaining)]
         return lines
 
     def _outcome(self, results: Sequence[Any], *, has_remaining: bool) -> str:
@@ -151,7 +206,7 @@ class Report:
             return "Nothing was changed."
         return f"Made {f'{done:,} of ' if done < len(plan.steps) else ''}{plural(len(plan.steps), 'change')}."
 
-    def document(self, results: Sequence[Any], remaining: Sequence[Difference] | None) -> dict[str, Any]:
+    def document(self, results: Sequence[Any], remaining: Sequence[Difference]) -> dict[str, Any]:
         plan, line_of = self.plan, functools.cache(related)
         return {
             "dry_run": self.dry_run,
@@ -171,8 +226,8 @@ class Report:
                 for name in plan.deleted_topics
             ],
             "kept_acls": [acl_document(acl) for acl in plan.kept_acls],
-            "warnings": plan.warnings,
-            "remaining": remaining and [_remaining_document(part, line_of) for part in remaining],
+            "warnings": self.warnings,
+            "remaining": [_remaining_document(part, line_of) for part in remaining],
         }
 
 
@@ -227,7 +282,8 @@ def _values(step: Step) -> list[tuple[str, Any, Any]]:
     """Returns each key with its current and its earlier value."""
 
     def shown(key: str, value: Any) -> Any:
-        is_secret = isinstance(step, TopicStep) and value is not None and is_secret_config(TOPIC, key)
+        kind = TOPIC if isinstance(step, TopicStep) else BROKER
+        is_secret = not isinstance(step, QuotaStep) and value is not None and is_secret_config(kind, key)
         return REDACTED if is_secret else value
 
     changes = {} if isinstance(step, AclStep) else step.changes

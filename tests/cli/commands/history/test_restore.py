@@ -112,9 +112,9 @@ def test_a_restore_of_all_ends_with_what_still_differs_and_its_commands_repair_t
     ]
     document = do(f"{line} --yes --json", code=1).json()
     assert "restore that first, with --broker-defaults" in document["left_out"][0]["why"]
-    commands = [shlex.split(part["command"])[1:] for part in document["remaining"]]
-    assert (len(commands), "--accept-risks" in str(commands)) == (5, False)
-    shared = call_main(*commands[0], "--yes", "--json").checked().json()
+    commands = [shlex.split(part["command"])[1:] for part in document["remaining"] if part["command"]]
+    assert (len(commands), "--accept-risks" in str(commands)) == (4, False)
+    shared = call_main(*commands[0], "--yes", "--json").checked(1).json()
     assert [field["name"] for part in shared["remaining"] for field in part["fields"]] == [
         "log.cleaner.threads"
     ]
@@ -124,6 +124,7 @@ def test_a_restore_of_all_ends_with_what_still_differs_and_its_commands_repair_t
     )
     for command in commands[1:]:
         call_main(*command, *["--yes"] * (command[0] == "history"))
+    do(f"{line} --yes")
     (difference,) = do(f"history diff --at {at} --json").json()["changes"]
     assert (difference["name"], [field["name"] for field in difference["fields"]]) == ("lost", ["id"])
     assert "It is another topic" in do(f"{line} --yes").out
@@ -159,6 +160,41 @@ def test_one_change_is_undone_and_the_rest_of_it_is_named(do):
     ]
     do("topics create --topic created")
     assert "removes no topic" in do(f"history restore --change {last_offset()} --yes", code=1).out
+
+
+def test_each_key_that_stays_is_named_before_the_question_and_after_the_restore(do, monkeypatch):
+    do("configs alter --broker-defaults --add-config log.roll.ms=5000,num.io.threads=9,max.connections=900")
+    offset = do("history show --json").json()["changes"][-1]["offset"]
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+    monkeypatch.setattr(typer, "confirm", lambda *_, **__: True)
+
+    ran = do(f"history restore --change {offset} --broker-defaults", code=1)
+    for text in (ran.err.partition("Left out:")[2], ran.out.partition("Still different:")[2]):
+        assert [key in text for key in ("log.roll.ms", "num.io.threads", "max.connections")] == [
+            False,
+            True,
+            True,
+        ]
+    document = do(f"history restore --change {offset} --broker-defaults --json", code=1).json()
+    for (part,) in (document["left_out"], document["remaining"]):
+        assert [field["name"] for field in part["fields"]] == ["max.connections", "num.io.threads"]
+    call_main(*shlex.split(part["command"])[1:]).checked()
+    assert "undone already" in do(f"history restore --change {offset} --broker-defaults").out
+
+
+def test_a_risk_that_only_the_last_broker_has_leaves_a_topic_out(do):
+    last = max(broker["id"] for broker in do("brokers list --json").json()["brokers"])
+    do("topics create --topic uneven --config cleanup.policy=compact")
+    do("configs alter --topic uneven --add-config delete.retention.ms=9000")
+    offset = do("history show --json").json()["changes"][-1]["offset"]
+    line = f"history restore --change {offset} --dry-run --json"
+    assert do(line).json()["left_out"] == []
+
+    do(f"configs alter --broker {last} --add-config log.cleaner.delete.retention.ms=5")
+    wait_until(lambda: "delete.retention.ms" in do(f"configs describe --broker {last}").out, "it applies")
+    (left_out,) = do(line, code=1).json()["left_out"]
+    assert "falls from 9000 to 5" in left_out["why"]
+    do(f"configs alter --broker {last} --delete-config log.cleaner.delete.retention.ms")
 
 
 def test_a_time_before_now_is_repeated_as_its_offset(do, monkeypatch):
@@ -273,7 +309,9 @@ def test_a_rejected_topic_fails_the_command_and_does_not_hold_back_the_acls(do):
     do("guardrails set protect.topic.guarded")
 
     ran = do(f"history restore --at {at} --topic guarded --accept-risks --yes", code=1)
-    assert ran.out.endswith("Made 1 of 2 changes.\n")
+    plan, _, result = ran.out.partition("Made 1 of 2 changes.\n")
+    assert "quorate.guard.protect.topic.guarded" in plan
+    assert ("retention.ms: 1000 -> 5000" in result, "history restore" in result) == (True, False)
     assert "POLICY_VIOLATION" in ran.err
     assert [one["kind"] for one in do(f"history diff --at {at} --json").json()["changes"]] == ["config"] * 2
 
