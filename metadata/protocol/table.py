@@ -37,6 +37,7 @@ from quorate.metadata.protocol.writing import (
     Write,
     message_writer,
     plan_writer,
+    truncated_string,
     write_message,
     write_whole,
 )
@@ -240,7 +241,7 @@ def decode_header(frame: bytes) -> tuple[RequestHeader, int]:
     """The request header, and the position of its tagged fields or body.
 
     Raises:
-        RemoteProtocolError: too short, or the client id is not UTF-8.
+        RemoteProtocolError: the frame is too short.
     """
     key, version, correlation_id, client_id, end = _read_header(frame)
     return RequestHeader(
@@ -257,10 +258,7 @@ def _read_header(frame: bytes) -> tuple[int, int, int, str | None, int]:
             f"{frame_description} is too short for a request: the header alone has {_HEADER.size} bytes"
         ) from None
     end = _HEADER.size + size if size > 0 else _HEADER.size
-    try:
-        client_id = None if size < 0 else frame[_HEADER.size : end].decode()
-    except UnicodeDecodeError as error:
-        raise RemoteProtocolError(f"the client id is not valid UTF-8: byte {error.start} of {size}") from None
+    client_id = None if size < 0 else frame[_HEADER.size : end].decode("utf-8", "replace")
     if end > len(frame):
         raise RemoteProtocolError(f"a client id of {size} bytes does not fit in a frame of {len(frame)}")
     return key, version, correlation_id, client_id, end
@@ -345,11 +343,13 @@ def timeout_of(request: Any) -> int | None:
 def encode_request(value: Any, version: int, correlation_id: int, client_id: str | None) -> bytes:
     """Encodes a request as a frame, including its length prefix.
 
+    A client id that is too long is truncated. A received one can be, because invalid bytes grow when they are replaced.
+
     Raises:
         UnencodableValue: this version cannot express it; a newer one might.
     """
     out = bytearray(_SIZE.size)
-    name = None if client_id is None else client_id.encode()
+    name = None if client_id is None else truncated_string(client_id.encode())
     out += _HEADER.pack(value.api_key, version, correlation_id, -1 if name is None else len(name))
     out += name or b""
     value_class: type = type(value)

@@ -72,6 +72,18 @@ def test_opened_envelope_has_the_request_and_identity_of_the_client() -> None:
     assert inner.received_ms == 1_000
 
 
+def test_forwarded_request_may_have_a_client_id_and_strings_that_are_not_utf_8() -> None:
+    request = CreateTopicsRequest(topics=(CreatableTopic(name="caf~"),))
+    frame = encode_request(request, 7, 42, "caf~")[4:].replace(b"caf~", b"caf\xe9")
+    envelope = envelope_of(call_of(RecordingSink(), frame))
+
+    inner = open_envelope(enveloped(envelope)[0], SERVED, lambda: 77)
+
+    assert envelope.request_data == frame
+    assert inner is not None
+    assert (inner.client_id, inner.request.topics[0].name) == ("caf\ufffd", "caf\ufffd")
+
+
 def test_envelope_carries_both_spellings_and_the_former_where_release_0_8_0_reads_it() -> None:
     call, _ = client_call()
     call.principal = RespelledPrincipal("User:CN=ä\\=b", "User:CN=ä=b")

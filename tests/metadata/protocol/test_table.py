@@ -299,7 +299,6 @@ def test_has_error_finds_a_code_at_any_depth() -> None:
     [
         (b"", "an empty frame is too short for a request: the header alone has 10 bytes"),
         (bytes(9), "a frame of 9 bytes is too short for a request: the header alone has 10 bytes"),
-        (bytes(8) + b"\0\2a\xff", "the client id is not valid UTF-8: byte 1 of 2"),
         (bytes(8) + b"\0\3a", "a client id of 3 bytes does not fit in a frame of 11"),
     ],
 )
