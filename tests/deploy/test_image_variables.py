@@ -147,6 +147,46 @@ def test_a_controller_with_bootstrapping_off_only_joins_its_cluster(container, n
     assert (config.cluster_id, config.bootstrap_cluster_id) == (CLUSTER_ID, None)
 
 
+@pytest.mark.parametrize(
+    ("value", "expected", "is_cut_by_kafka"),
+    [
+        ("hush\nmore=hush\n", "hush\nmore=hush", True),
+        ("hush\rhush", "hush\rhush", True),
+        ("\nhush", "hush", True),
+        ("hush\\\\\nhush", "hush\\\nhush", True),
+        ("hush\r\n \n", "hush", False),
+        ("hush\\\r\n  hush", "hushhush", False),
+        ("hush\\nhush", "hush\nhush", False),
+    ],
+)
+def test_a_value_keeps_its_lines_and_gets_a_warning_if_kafka_would_cut_it(
+    container, capsys, value, expected, is_cut_by_kafka
+) -> None:
+    variables = KAFKA | {"KAFKA_SSL_KEY_PASSWORD": value}
+
+    assert files.read(Path(container.command(variables)[2])).texts["ssl.key.password"].value == expected
+    container.load(variables)
+    output = "".join(capsys.readouterr())
+    assert ("KAFKA_SSL_KEY_PASSWORD: its value has a line break" in output) == is_cut_by_kafka
+    assert "hush" not in output
+
+
+@pytest.mark.parametrize("value", ["User:admin;\nUser:former\n", "\nUser:former", "User:a\\\\\n;User:former"])
+def test_super_users_after_a_line_break_stop_the_start(container, value) -> None:
+    with pytest.raises(ExplainedError, match=r"KAFKA_SUPER_USERS\n.*line break") as raised:
+        container.load(KAFKA | {"KAFKA_SUPER_USERS": value})
+
+    assert "former" not in raised.value.text()
+
+
+@pytest.mark.parametrize("value", ["User:a;User:b\n", "User:a;\\\n  User:b"])
+def test_super_users_may_end_with_a_line_break_or_continue_a_line(container, capsys, value) -> None:
+    config = container.load(KAFKA | {"KAFKA_SUPER_USERS": value})
+
+    assert set(config.super_users) == {"User:a", "User:b"}
+    assert "line break" not in capsys.readouterr().err
+
+
 def test_variables_override_server_properties_and_name_secret_files(container) -> None:
     container.mount("mnt/shared/config/server.properties", "node.id=7\nnum.partitions=5")
     container.mount("etc/kafka/secrets/password", "a\\b #c\n")

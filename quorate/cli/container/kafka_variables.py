@@ -13,6 +13,7 @@ from quorate.cli.container.format_args import read_format_args
 from quorate.cli.container.variables import (
     DEFAULT,
     ENVIRONMENT,
+    has_line_break,
     plain_value,
     property_text,
     rejected,
@@ -37,6 +38,7 @@ from quorate.server.config.settings import (
 SECRETS: Final = "/etc/kafka/secrets"
 _DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
 _AUTHORIZER: Final = "authorizer.class.name"
+_SUPER_USERS: Final = "super.users"
 _INPUTS: Final = (
     "node.id",
     "controller.listener.names",
@@ -129,6 +131,7 @@ def controller_settings(
     if voters is not None and voters.value:
         texts = _quorum_defaults(voters, texts, is_successor=directory is not None) | texts
     warnings += _set_cluster_id(environment, texts)
+    warnings += _line_break_warnings(environment)
     if superseded:
         why = "ignored, as on a Kafka controller, in favor of the stores' locations and passwords"
         warnings.append(
@@ -170,6 +173,17 @@ def _with_variables(
         if _value(texts, key) and texts[key].value != text.value
     ]
     return texts | from_files, superseded, warnings
+
+
+def _line_break_warnings(environment: Mapping[str, str]) -> Iterator[SettingProblem]:
+    """Yields a warning for each value that Kafka's image would truncate. It never shows one, which may be a secret."""
+    why = (
+        "its value has a line break. Quorate uses the whole value, but Kafka's image would cut it there, and read "
+        "the other lines as further settings. Write it on one line, or end each line but the last with a backslash"
+    )
+    for name, value in kafka_variables(environment).items():
+        if has_line_break(value):
+            yield SettingProblem(origin=ENVIRONMENT, key=name, why=why, is_warning=True)
 
 
 def _is_superseded(
@@ -261,6 +275,12 @@ def _unsupported(
     known_keys = ControllerConfig.known_keys()
     for name, value in kafka_variables(environment).items():
         key = key_of(name)
+        if key == _SUPER_USERS and has_line_break(value):
+            yield rejected(
+                name,
+                "Its value has a line break, at which Kafka's image would cut it. The principals after it would be "
+                "super users only in Quorate. Write those that should be super users on one line.",
+            )
         if not value or name in _STORE_FILES | _PASSWORD_FILES or base_name(key) in known_keys:
             continue
         if name in superseded or name.startswith("KAFKA_CONFLUENT_"):

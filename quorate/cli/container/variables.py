@@ -12,7 +12,8 @@ from quorate.server.config.settings import InvalidSettings, SettingProblem, Text
 ENVIRONMENT: Final = "the environment"
 DEFAULT: Final = "the image's default"
 _SERVICE_LINK: Final = re.compile(r"\w+_(SERVICE_(HOST|PORT\w*)|PORT_\d+_\w+)")
-_CONTINUATION: Final = re.compile(r"\\\r?\n[ \t]*")
+_CONTINUATION: Final = re.compile(r"(\\\\)|\\(?:\r\n?|\n)[ \t\f]*")
+"""Matches a continued line's end. It also matches a doubled backslash, which continues nothing, as group 1."""
 
 
 def without_service_links(environment: Mapping[str, str]) -> dict[str, str]:
@@ -30,7 +31,7 @@ def property_text(name: str, value: str) -> Text:
     Raises:
         InvalidSettings: an escape is malformed.
     """
-    value = _CONTINUATION.sub("", value).strip()
+    value = _joined(value).strip()
     bare = bare_value(value)
     try:
         return Text(
@@ -41,6 +42,16 @@ def property_text(name: str, value: str) -> Text:
         )
     except ValueError as error:
         raise InvalidSettings([rejected(name, f"{error}.")]) from None
+
+
+def has_line_break(value: str) -> bool:
+    """Tells whether a part of a value follows a line break, at which a `.properties` file would end it."""
+    return re.search(r"[\r\n]", _joined(value).rstrip()) is not None
+
+
+def _joined(value: str) -> str:
+    """Joins the lines that a backslash continues."""
+    return _CONTINUATION.sub(r"\1", value)
 
 
 def plain_value(environment: Mapping[str, str], name: str, default: str = "") -> str:
