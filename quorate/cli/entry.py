@@ -7,6 +7,7 @@ Imports very little, so that `quorate --version` is fast and works in a broken i
 import atexit
 import contextlib
 import gc
+import importlib.util
 import io
 import os
 import sys
@@ -48,6 +49,7 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
     try:
         if arguments is None:
             _die_by_sigint_if_wrapper(args)
+            _import_kio_without_hypothesis()
             _prepare_if_long_running(args)
         from quorate.cli.app import run  # slow, so not for --version
         from quorate.cli.terminal.command_line import recording
@@ -120,6 +122,22 @@ def _die_by_sigint_if_wrapper(args: list[str]) -> None:
 
         if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
             signal.signal(signal.SIGINT, signal.SIG_DFL)
+
+
+def _import_kio_without_hypothesis() -> None:
+    """Keeps kio, the library of Kafka's schemas, from importing Hypothesis where that is installed.
+
+    That import takes up to seconds, and writes .hypothesis/ into the working directory. In a log directory, that folder
+    stops a Kafka broker's start. kio tries it once, when it defines its primitive types, so Hypothesis is hidden only
+    meanwhile: a plug-in can still import it. The library never hides it, because a program may need kio's strategies.
+    """
+    if "hypothesis" in sys.modules or importlib.util.find_spec("hypothesis") is None:
+        return
+    sys.modules["hypothesis"] = None  # type: ignore[assignment]  # makes its import raise ModuleNotFoundError
+    try:
+        importlib.import_module("kio.static.primitive")
+    finally:
+        del sys.modules["hypothesis"]
 
 
 def _prepare_if_long_running(args: list[str]) -> None:

@@ -39,7 +39,7 @@ def versions_request() -> ApiVersionsRequest:
 def load_schemas() -> None:
     """Imports the library of Kafka's schemas. Call it before starting a timeout, or the import counts against that.
 
-    The import blocks the event loop, for seconds on a busy host. It also imports Hypothesis if that is installed.
+    The import blocks the event loop, for seconds on a busy host.
     """
     encode_request(versions_request(), APIS[API_VERSIONS].last, 0, "")
 

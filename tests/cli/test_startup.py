@@ -5,6 +5,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 import pytest
@@ -13,7 +14,7 @@ from tests.rigs.commands import environment, quorate
 
 _CHILD: Final = """
 import json, sys
-sys.modules["hypothesis"] = None  # as in a user's installation; kio imports it where it exists
+sys.modules["hypothesis"] = None  # as in a user's installation
 from quorate.cli.entry import main
 try:
     code = main(sys.argv[1:])
@@ -75,6 +76,46 @@ def test_completion_does_not_import_kio(line: str, packages: set[str]) -> None:
     variables = {"_QUORATE_COMPLETE": "complete_bash", "COMP_WORDS": line, "COMP_CWORD": str(line.count(" "))}
 
     assert _packages(_imported([], variables, 0)) <= packages
+
+
+def test_a_command_does_not_import_hypothesis_but_leaves_it_to_plug_ins(tmp_path: Path) -> None:
+    child = """
+import os, sys
+from quorate.cli.entry import main
+assert main() == 3
+assert "kio.schema.errors" in sys.modules and "hypothesis" not in sys.modules and not os.listdir()
+import hypothesis.strategies
+"""
+    with socket.socket() as nobody:
+        nobody.bind(("127.0.0.1", 0))  # and does not listen
+        words = ["cluster", "id", "--timeout", "0.1", "--bootstrap", "{}:{}".format(*nobody.getsockname())]
+        subprocess.run(
+            [sys.executable, "-P", "-c", child, *words], env=environment(), cwd=tmp_path, check=True
+        )
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        "import hypothesis; main(); assert sys.modules['hypothesis'] is hypothesis",
+        "main(['--help'])",
+    ],
+)
+def test_a_program_that_uses_hypothesis_keeps_kios_strategies(program: str, tmp_path: Path) -> None:
+    """The folder has a fake of Hypothesis, which exits with 7 when kio registers a strategy."""
+    (tmp_path / "hypothesis").mkdir()
+    (tmp_path / "hypothesis/__init__.py").touch()
+    (tmp_path / "hypothesis/strategies.py").write_text(
+        "def __getattr__(name):\n    if name == 'register_type_strategy':\n        raise SystemExit(7)\n"
+        "    raise AttributeError(name)\n"
+    )
+    child = f"import sys; from quorate.cli.entry import main; {program}; import quorate.metadata.protocol.own_schemas"
+
+    ran = subprocess.run(
+        [sys.executable, "-c", child, "--help"], env=environment(), cwd=tmp_path, check=False
+    )
+
+    assert ran.returncode == 7
 
 
 def test_the_command_raises_the_garbage_collection_threshold() -> None:
