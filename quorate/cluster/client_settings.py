@@ -23,6 +23,7 @@ from quorate.network.security.oauth_settings import LOGIN_HANDLERS, TOKEN_URL
 from quorate.network.security.settings import KEY_ALIAS, REFUSED, client_settings, uses
 from quorate.network.security.settings import USED as SECURITY_KEYS
 from quorate.network.security.settings import ClientSettings as SecuritySettings
+from quorate.network.sides import Side
 from quorate.server.config import jaas_file
 from quorate.server.config import providers as config_providers
 from quorate.server.config.files import read
@@ -107,7 +108,9 @@ def examine(
         reader.read(_FIELDS[key])
 
     def warn(key: str, why: str) -> None:
-        warnings.append(f"{raw.texts[key].origin if key in raw.texts else raw.file}: {key}: {why}")
+        warnings.append(
+            f"{raw.texts[key].origin if key in raw.texts else raw.file}: {raw.key_prefix}{key}: {why}"
+        )
 
     security = client_settings(
         {key: text.value.strip() for key, text in raw.texts.items()},
@@ -115,6 +118,7 @@ def examine(
         warn,
         partial(jaas_file.read_entry, environment=jvm_environment),
         reader.login_entries,
+        raw.key_prefix,
     )
     jaas_file.check_flags(reader, jvm_environment)
     for key in raw.texts:
@@ -171,8 +175,14 @@ def is_public(key: str) -> bool:
 def _check_unused(reader: Reader, key: str, protocol: SecurityProtocol) -> None:
     if key == "sasl.login.callback.handler.class" and reader.raw.texts[key].value.strip() in LOGIN_HANDLERS:
         return
+    first, _, rest = key.partition(".")
     if key in REFUSED:
         check_unsupported(reader, key, () if key in _SERVER_ONLY_KEYS else (protocol,))
+    elif f"{first}s" in Side and rest in _KNOWN_KEYS:
+        side = Side(f"{first}s")
+        reader.warn_unused(
+            key, f"it has no effect; write {side}.{rest} in a profile, or {rest} in the file of {side.option}"
+        )
     elif key not in _KNOWN_KEYS and not key.startswith(_KNOWN_PREFIXES):
         protective = security_keys([protocol]) | {"security.protocol", "sasl.mechanism"}
         check_unknown(reader, key, _KNOWN_KEYS, protective, "client")

@@ -123,10 +123,20 @@ def _split(raw: RawSettings) -> tuple[RawSettings, dict[Side, RawSettings]]:
         prefix = f"{side}."
         texts = {key.removeprefix(prefix): text for key, text in raw.texts.items() if key.startswith(prefix)}
         if texts:
-            by_side[side] = RawSettings(file=raw.file, texts=texts)
+            by_side[side] = RawSettings(file=raw.file, texts=texts, key_prefix=prefix)
             rest = {key: text for key, text in raw.texts.items() if not key.startswith(prefix)}
-            raw = attrs.evolve(raw, texts=rest)
+            raw = attrs.evolve(raw, texts=rest, warnings=(*raw.warnings, *_not_by_side(by_side[side])))
     return raw, by_side
+
+
+def _not_by_side(part: RawSettings) -> Iterator[SettingProblem]:
+    """Yields a warning for each of a side's keys that can be set only for the whole profile."""
+    for key, text in part.texts.items():
+        if key in _NOT_BY_SIDE:
+            why = f"it has no effect: a profile has only one {key}, without a prefix"
+            if key in ADDRESS_KEYS:
+                why += ". The other nodes are discovered from there"
+            yield SettingProblem(origin=text.origin, key=part.key_prefix + key, why=why, is_warning=True)
 
 
 def _prefixed(raw: RawSettings, by_side: Mapping[Side, RawSettings]) -> Iterator[tuple[str, str, Text]]:
@@ -141,9 +151,8 @@ def _prepared(raw: RawSettings, warn: Warn) -> tuple[RawSettings, ClientSettings
     saved = for_saving(raw, _examine, is_node=False)
     for key, text in raw.texts.items():
         if key in saved.dropped:
-            warn(
-                [f"{text.origin}: {key if is_public(key) else 'this line'} is left out: {saved.dropped[key]}"]
-            )
+            shown = raw.key_prefix + key if is_public(key) else "this line"
+            warn([f"{text.origin}: {shown} is left out: {saved.dropped[key]}"])
     raw = attrs.evolve(
         saved.raw, warnings=tuple(note for note in raw.warnings if note.key not in saved.dropped)
     )
@@ -173,7 +182,9 @@ def _client_settings(raw: RawSettings, warn: Warn) -> ClientSettings:
     sasl = settings.security.sasl if settings.security else None
     if sasl and sasl.login.section and (options := relative_credentials(sasl.login)):
         why = f"In that file, {options[0]} is a relative path. Make it absolute."
-        raise InvalidSettings([SettingProblem(origin=raw.file, key=jaas.FILE_KEY, why=why)])
+        raise InvalidSettings(
+            [SettingProblem(origin=raw.file, key=jaas.FILE_KEY, key_prefix=raw.key_prefix, why=why)]
+        )
     return settings
 
 
@@ -186,7 +197,7 @@ def _reject_misplaced_secrets(raw: RawSettings) -> None:
             problems.append(SettingProblem(origin=text.origin, key="(this line)", why=why))
         elif is_public(key) and _EMBEDDED_SECRET.search(text.value):
             why = "The value seems to include credentials. Set them separately (docs/security.md#clients)."
-            problems.append(SettingProblem(origin=text.origin, key=key, why=why))
+            problems.append(SettingProblem(origin=text.origin, key=key, key_prefix=raw.key_prefix, why=why))
     if problems:
         raise InvalidSettings(problems)
 

@@ -119,7 +119,7 @@ def value_warnings(raw: RawSettings) -> list[SettingProblem]:
     """A warning for each key of resolved settings that still has a placeholder, or that Java reads differently."""
     why = f"its ${{…}} is taken as plain text: {_why_not_replaced(raw)}"
     unresolved = [
-        SettingProblem(origin=text.origin, key=key, why=why, is_warning=True)
+        SettingProblem(origin=text.origin, key=key, key_prefix=raw.key_prefix, why=why, is_warning=True)
         for key, text in raw.texts.items()
         if has_placeholder(key, text.value)
     ]
@@ -170,7 +170,9 @@ def _resolve_all(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> d
         for key, text in raw.texts.items()
     }
     if problems:
-        raise InvalidSettings(dict.fromkeys(problems))
+        raise InvalidSettings(
+            attrs.evolve(problem, key_prefix=raw.key_prefix) for problem in dict.fromkeys(problems)
+        )
     return texts
 
 

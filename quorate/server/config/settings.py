@@ -43,6 +43,8 @@ class SettingProblem:
     origin: str
     """The file or environment variable that sets the key."""
     key: str
+    key_prefix: str = ""
+    """What precedes the key in the file (`RawSettings.key_prefix`)."""
     value: str | None = None
     """The value to show in an error; None if none is shown."""
     why: str
@@ -52,9 +54,10 @@ class SettingProblem:
     """What this warning has in common with others, which a controller prints as one line."""
 
     def __str__(self) -> str:
+        key = self.key_prefix + self.key
         if self.is_warning:
-            return f"{self.origin}: {self.key}: {self.why}"
-        assignment = self.key if self.value is None else f"{self.key} = {self.value}"
+            return f"{self.origin}: {key}: {self.why}"
+        assignment = key if self.value is None else f"{key} = {self.value}"
         return f"{self.origin}: {assignment}\n    {self.why}"
 
 
@@ -116,6 +119,8 @@ class RawSettings:
     """Problems found by `cleaned`. These keys are still validated, and a problem found then takes precedence."""
     default_cluster_id: str | None = None
     """The id that brokers take if they are configured in this way, and no setting names one."""
+    key_prefix: str = ""
+    """What precedes each of these keys in the file, such as `controllers.` in a profile. Messages repeat it."""
 
     @classmethod
     def of(cls, values: Mapping[str, str], file: str = "settings") -> RawSettings:
@@ -132,7 +137,13 @@ class RawSettings:
             if text.bare is not None and is_strict(key):
                 texts[key] = Text(text.bare, text.origin)
                 problems.append(
-                    SettingProblem(origin=text.origin, key=key, value=text.value, why=_why_not_bare(text))
+                    SettingProblem(
+                        origin=text.origin,
+                        key=key,
+                        key_prefix=self.key_prefix,
+                        value=text.value,
+                        why=_why_not_bare(text),
+                    )
                 )
         return attrs.evolve(self, texts=texts, problems=tuple(problems))
 
@@ -434,7 +445,7 @@ class Reader:
         origin = self.raw.file if text is None else text.origin
         if hide and text is not None and has_placeholder(key, text.value):
             why += " Its value has a ${…} that no provider of config.providers has replaced."
-        return SettingProblem(origin=origin, key=key, value=value, why=why)
+        return SettingProblem(origin=origin, key=key, key_prefix=self.raw.key_prefix, value=value, why=why)
 
     def warn(self, key: str, why: str, group: str = "") -> None:
         text = self.raw.texts.get(key)
@@ -442,6 +453,7 @@ class Reader:
             SettingProblem(
                 origin=self.raw.file if text is None else text.origin,
                 key=key,
+                key_prefix=self.raw.key_prefix,
                 why=why,
                 is_warning=True,
                 group=group,
@@ -459,11 +471,14 @@ class Reader:
     def misspelt(self, key: str, suggestion: str, role: str) -> None:
         """Warns of a key that resembles a missing one. It is listed with any problems, which it may have caused."""
         self._misspelt[key] = self._unknown(key, suggestion, role)
-        self.warn_unused(key, f"a {role} has no such key, so it is ignored{_did_you_mean(suggestion)}")
+        self.warn_unused(key, f"a {role} has no such key, so it is ignored{self._suggested(suggestion)}")
+
+    def _suggested(self, key: str | None) -> str:
+        return _did_you_mean(key and self.raw.key_prefix + key)
 
     def _unknown(self, key: str, suggestion: str | None, role: str) -> SettingProblem:
         """Builds the problem for an unknown key. Its value is hidden, because it may be a secret."""
-        return self._problem(key, f"A {role} has no such key{_did_you_mean(suggestion)}", hide=True)
+        return self._problem(key, f"A {role} has no such key{self._suggested(suggestion)}", hide=True)
 
     def check(self) -> None:
         """Raises InvalidSettings if anything was wrong."""

@@ -296,6 +296,39 @@ def test_a_sides_keys_are_validated_and_its_paths_start_at_the_profile(folder):
     assert profiles.read("edited").shown()["controllers.ssl.truststore.location"] == f"{folder}/ca.pem"
 
 
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("controllers.bootstrap.servers=b:1", "controllers.bootstrap.servers: it has no effect"),
+        ("brokers.client.id=me", "brokers.client.id: it has no effect"),
+        ("controller.security.protocol=SSL", "write controllers.security.protocol in a profile"),
+        ("broker.sasl.mechanism=PLAIN", "write brokers.sasl.mechanism in a profile"),
+        (
+            "controllers.sasl.jaas.config=x",
+            "controllers.sasl.jaas.config: it has no effect: controllers.security.protocol is PLAINTEXT",
+        ),
+        ("brokers.client.idd=me", "Did you mean brokers.client.id?"),
+        ("controllers.security.protocol=PLAINTEXT", None),
+    ],
+)
+def test_a_sides_key_without_effect_gets_a_warning_with_its_prefix(folder, line, message):
+    created = run(f"profiles create new --bootstrap a:1 --set {line}").checked()
+    (folder / "edited.properties").write_text(f"bootstrap.servers=a:1\n{line}\n")
+    (folder / "edited.properties").chmod(0o600)
+    warnings = []
+
+    profiles.read("edited").client_settings(warnings.extend)
+
+    assert [message in warning for warning in warnings] == ([True] if message else [])
+    assert ("warning" in created.err) == bool(message)
+
+
+def test_an_error_names_a_sides_key_with_its_prefix(folder):
+    ran = run("profiles create bad --bootstrap a:1 --set controllers.security.protocol=TLS").checked(1)
+
+    assert ": controllers.security.protocol = TLS" in ran.err
+
+
 def test_each_option_replaces_its_part_of_a_profile(tmp_path):
     plain = tmp_path / "plain"
     plain.write_text(_PLAIN)
