@@ -117,8 +117,11 @@ def read_partitions_file(path: pathlib.Path) -> list[TopicPartition]:
     )
 
 
-def assignments_document(assignments: Assignments) -> dict[str, Any]:
-    """Returns the assignments as the JSON document of a reassignment file."""
+def assignments_document(assignments: Assignments, *, with_log_dirs: bool = True) -> dict[str, Any]:
+    """Returns the assignments as the JSON document of a reassignment file.
+
+    Kafka's tool prints `log_dirs`, but does not need it. Whoever edits the replicas must keep that list equally long.
+    """
     return {
         "version": _VERSION,
         "partitions": [
@@ -126,7 +129,7 @@ def assignments_document(assignments: Assignments) -> dict[str, Any]:
                 "topic": topic,
                 "partition": partition,
                 "replicas": list(replicas),
-                "log_dirs": [_ANY_DIRECTORY] * len(replicas),
+                **({"log_dirs": [_ANY_DIRECTORY] * len(replicas)} if with_log_dirs else {}),
             }
             for (topic, partition), replicas in sorted(assignments.items())
         ],

@@ -162,7 +162,8 @@ def _unused(path: pathlib.Path) -> pathlib.Path:
 
 def _write_new(path: pathlib.Path, assignments: Assignments) -> None:
     """Writes a reassignment file. An existing file is accepted only if it has the same content."""
-    content = f"{json.dumps(assignments_document(assignments), separators=(',', ':'))}\n".encode()
+    document = assignments_document(assignments, with_log_dirs=False)
+    content = f"{json.dumps(document, separators=(',', ':'))}\n".encode()
     if len(content) > PLAN_LIMITS.size:
         raise Refused(
             f"{plural(len(assignments), 'partition')} are too many for one reassignment file.",

@@ -52,6 +52,7 @@ def test_the_diff_writes_the_earlier_replicas_and_names_what_it_leaves_out(offse
     lines = diff(line).checked().out.splitlines()
 
     assert read_plan(FILE).assignments == {("orders", 0): (101, 102, 103)}
+    assert "log_dirs" not in FILE.read_text()
     assert lines[lines.index("Partitions of grown moved") :] == [
         "Partitions of grown moved",
         "  grown-1: 102,103,104 -> 102,103,104,105",
