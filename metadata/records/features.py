@@ -342,11 +342,15 @@ def parse_supported_release(text: str) -> int:
         ValueError: no such level, or it is not supported.
     """
     level, supported = parse_metadata_version(text), SUPPORTED[METADATA_VERSION]
-    if level not in supported:
+    if level in supported:
+        return level
+    oldest = METADATA_VERSIONS[supported.lowest]
+    if text.isdecimal():
         raise ValueError(
-            f"{text!r} is older than {METADATA_VERSIONS[supported.lowest].name}, the oldest supported"
+            f"{text!r} has no dot, so it means the level {describe_level(level)}, and the oldest supported level is "
+            f"{describe_level(oldest.level)}. Write a Kafka release with its minor version, such as 4.0"
         )
-    return level
+    raise ValueError(f"{text!r} is older than {oldest.name}, the oldest supported")
 
 
 def metadata_changed_between(first: int, second: int) -> bool:

@@ -30,6 +30,7 @@ from quorate.metadata.records.features import (
     format_records,
     metadata_changed_between,
     parse_metadata_version,
+    parse_supported_release,
     record_version,
     supported_ranges,
 )
@@ -182,3 +183,11 @@ def test_a_new_log_begins_with_its_metadata_version() -> None:
         FeatureLevelRecord(name="group.version", feature_level=1),
     ]
     assert format_records() == (FeatureLevelRecord(name=METADATA_VERSION, feature_level=21),)
+
+
+def test_a_major_release_alone_is_explained_as_a_level() -> None:
+    with pytest.raises(ValueError, match=r"means the level 4 \(3.3-IV0\).* such as 4.0"):
+        parse_supported_release("4")
+    with pytest.raises(ValueError, match=r"'3.8' is older than 3.9-IV0"):
+        parse_supported_release("3.8")
+    assert [parse_supported_release(text) for text in ("4.0", "21")] == [25, 21]
