@@ -1,7 +1,7 @@
-"""Selects changes by what they are about, and tells the routine ones from the others (pure)."""
+"""Selects changes by what they are about, and tells the routine and the automatic ones from the others (pure)."""
 
 import bisect
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import attrs
 
@@ -10,6 +10,7 @@ from quorate.history.state import State, changed_partitions
 from quorate.history.subjects import FIELDS, acl_covers
 from quorate.metadata.acls.permissions import Acl, Resource
 from quorate.metadata.image.configs import BROKER
+from quorate.metadata.image.partition import PartitionRegistration
 
 
 @attrs.frozen
@@ -75,3 +76,33 @@ def is_routine(change: Change, before: State, after: State) -> bool:
         return False
     changed = changed_partitions(before.image.topics.by_name(name), after.image.topics.by_name(name))
     return all(a and b and a.replicas == b.replicas for _, a, b in changed)
+
+
+def is_automatic(changes: Collection[Change], before: State, after: State) -> bool:
+    """Tells whether the cluster has made all of a step's changes by itself, so that no client has requested them.
+
+    A leader that moves while its broker keeps its state does not count, because ElectLeaders writes the same record.
+    """
+    changed_brokers = {change.key for change in changes if change.kind == "broker"}
+    return all(_is_automatic(change, before, after, changed_brokers) for change in changes)
+
+
+def _is_automatic(change: Change, before: State, after: State, changed_brokers: set[int]) -> bool:
+    if change.kind == "broker":  # heartbeats and their absence change a registration, but never replace it
+        old, new = before.image.cluster.broker(change.key), after.image.cluster.broker(change.key)
+        return old is not None and new is not None and old.epoch == new.epoch
+    if change.kind != "partition":
+        return is_routine(change, before, after)
+    topics = before.image.topics.by_name(change.key), after.image.topics.by_name(change.key)
+    return all(a and b and _follows_brokers(a, b, changed_brokers) for _, a, b in changed_partitions(*topics))
+
+
+def _follows_brokers(
+    old: PartitionRegistration, new: PartitionRegistration, changed_brokers: set[int]
+) -> bool:
+    """Tells whether only the ISR has changed, or the leader because a broker has stopped or returned."""
+    if old.replicas != new.replicas:
+        return False
+    if old.leader == new.leader or (old.leader in old.isr and old.leader not in new.isr):
+        return True
+    return not changed_brokers.isdisjoint((old.leader, new.leader))

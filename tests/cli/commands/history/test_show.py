@@ -265,3 +265,25 @@ def test_a_period_that_begins_beyond_the_log_is_refused(log, tmp_path):
 def test_a_word_after_a_time_asks_for_quotation_marks_and_proposes_no_command(words, time):
     error = call_main("history", *words.split(), *time.split()).checked(2).err
     assert ("quotation marks" in error, "--topic" in error) == (True, False)
+
+
+def test_what_the_cluster_did_by_itself_needs_no_audit_log(log, show, tmp_path):
+    (tmp_path / "audit").touch()
+
+    def origins():
+        out = show("--audit-log", tmp_path / "audit", "--routine").checked().out
+        headings = [line.split("  ")[2] for line in out.splitlines() if line.startswith("2026")]
+        return headings, "Give the files" in out
+
+    log.elect(2, 3)
+    log.fence(101)
+    log.write(log.change("orders", 0, isr=(102,)))
+    log.write(log.change("orders", 0, isr=(102, 103)))
+    automatic = ["by the cluster itself"] * 4
+    assert origins() == (automatic, False)
+
+    log.write(log.change("orders", 0, leader=103))
+    log.write(log.change("orders", 0, replicas=(103, 102)))
+    log.write(log.change("orders", 0, isr=(103,)), config("orders", "retention.ms", "1"))
+    log.write(r.UnregisterBrokerRecord(broker_id=105, broker_epoch=log.image().cluster.broker(105).epoch))
+    assert origins() == ([*automatic, *["not in the audit logs"] * 4], True)
