@@ -138,6 +138,10 @@ REFUSED_BROKERS: Final = Observation("quorate.observed.refused.brokers", _encode
 """Why a broker's registration was rejected."""
 OLD_BROKERS: Final = Observation[Set[int] | None]("quorate.observed.old.brokers", _encode_ids, _decode_ids)
 """Those of them that do not support the cluster's metadata.version. Release 0.10.0 does not report it."""
+UNREGISTERED_BROKERS: Final = Observation[Set[int] | None](
+    "quorate.observed.unregistered.brokers", _encode_ids, _decode_ids
+)
+"""The brokers that it has unregistered in the last minutes. The quorum may still list them as observers."""
 DELAYED_SHUTDOWNS: Final = Observation("quorate.observed.delayed.shutdowns", _encode_texts, _decode_texts)
 """What a stopping broker waits for."""
 EARLY_FENCING: Final = Observation("quorate.observed.early.fencing", _encode_texts, _decode_texts)

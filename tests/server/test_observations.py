@@ -23,6 +23,7 @@ _RELEASED: list[tuple[Observation[Any], object, str, str]] = [
     (observations.SHARED_NODE_IDS, {}, "shared.node.ids", "{}"),
     (observations.REFUSED_BROKERS, _TEXTS, "refused.brokers", _ENCODED_TEXTS),
     (observations.OLD_BROKERS, {9, 7}, "old.brokers", "[7, 9]"),
+    (observations.UNREGISTERED_BROKERS, {9, 7}, "unregistered.brokers", "[7, 9]"),
     (observations.DELAYED_SHUTDOWNS, _TEXTS, "delayed.shutdowns", _ENCODED_TEXTS),
     (observations.EARLY_FENCING, {3: "no-proof"}, "early.fencing", '{"3": "no-proof"}'),
     (

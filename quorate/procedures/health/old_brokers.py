@@ -3,7 +3,7 @@
 Such a broker fails with an error that does not name the cause. The active controller remembers a rejected registration
 only for a short time, so the report on a cluster without brokers always names the release that they need. Once a newer
 broker has registered, an older one cannot read that record, and exits before it registers. Its only trace is then an
-observer that has stopped fetching.
+observer that has stopped fetching. A decommissioned broker leaves the same trace, so the controller names those.
 """
 
 from collections.abc import Iterator
@@ -27,7 +27,7 @@ from quorate.network.failures import Failure
 from quorate.procedures.health.findings import Survey
 from quorate.procedures.health.lost_users import voter_addresses
 from quorate.server import sentences_of_0_10
-from quorate.server.observations import OLD_BROKERS, REFUSED_BROKERS
+from quorate.server.observations import OLD_BROKERS, REFUSED_BROKERS, UNREGISTERED_BROKERS
 
 _PAGE: Final = "docs/troubleshooting.md#an-older-broker-cannot-join"
 
@@ -42,6 +42,8 @@ async def add_old_brokers(session: Session, survey: Survey) -> None:
         too_old = sentences_of_0_10.old_brokers_in(rejections)
     survey.old_brokers = {*too_old}
     stopped = _stopped_before_registering(survey) - survey.old_brokers
+    if stopped:
+        stopped -= await read_observations(session, survey.quorum, UNREGISTERED_BROKERS) or set()
     if survey.diagnosis.probes and not survey.old_brokers and not stopped:
         return
     responses = await session.call_each(
@@ -60,7 +62,8 @@ async def add_old_brokers(session: Session, survey: Survey) -> None:
     if survey.diagnosis.probes and stopped and (needed := _needed_release(survey)):
         survey.warnings.append(
             f"No broker is registered as {node_names('node', stopped)}, which has stopped fetching the metadata. "
-            f"{needed} If an older broker has that id, upgrade it ({_PAGE})."
+            f"{needed} If an older broker has that id, upgrade it ({_PAGE}). If you have just decommissioned it, "
+            "ignore this."
         )
 
 

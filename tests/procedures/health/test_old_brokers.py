@@ -8,7 +8,12 @@ from quorate.admin.client import quorum_health
 from quorate.controller.config import RELEASE_KEY
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import raft
-from quorate.metadata.protocol.brokers import BrokerRegistrationRequest, Feature, Listener
+from quorate.metadata.protocol.brokers import (
+    BrokerRegistrationRequest,
+    Feature,
+    Listener,
+    UnregisterBrokerRequest,
+)
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 from tests.controller.bootstrap.controllers import TIMEOUT_MS, controllers
@@ -100,6 +105,22 @@ async def test_health_names_the_release_if_a_node_stops_fetching_before_it_regis
         report = await health(run, cluster)
 
         assert f"registered as node 7, which has stopped fetching the metadata. {NEEDED}" in report
+
+
+async def test_health_does_not_take_a_decommissioned_broker_for_an_old_one(tmp_path, run, monkeypatch):
+    async with controllers(tmp_path, voters=(1,)) as cluster:
+        cluster.start(1)
+        await cluster.until_listening(1)
+        await cluster.voters()
+        for node_id in (8, 9):
+            await register(cluster, node_id, newest=33)
+        for node_id in (7, 8, 9):
+            await fetch(cluster, node_id)
+        for node_id, code in ((9, ErrorCode.none), (7, ErrorCode.broker_id_not_registered)):
+            assert (await cluster.call(1, UnregisterBrokerRequest(broker_id=node_id))).error_code is code
+        monkeypatch.setattr(quorum_health, "LAGGING_MS", -1)
+
+        assert "No broker is registered as node 7, which" in await health(run, cluster)
 
 
 async def test_health_blames_no_release_if_all_supported_ones_can_join(tmp_path, run):
