@@ -11,7 +11,7 @@ from quorate.admin.client.earlier_values import reading_earlier_values
 from quorate.admin.client.impact import Impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.client.session import Session
-from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text import near_acls, parsing, value_warnings
 from quorate.admin.text.acl_text import acl_document, acl_sentence, operation_name
 from quorate.admin.text.changes import Changed, after_write, change_text
 from quorate.admin.text.table import Table
@@ -21,8 +21,10 @@ from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.given_values import is_empty, reject_empty
 from quorate.cli.terminal.impact import show_impact
 from quorate.cli.terminal.make_command import OptionGroup, check_can_confirm, confirm
+from quorate.cli.terminal.mistakes import AsTypedOption, refuse_mistakes
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.acls.conversion import convert_acl
+from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.acls.permissions import (
     ANY,
@@ -36,8 +38,8 @@ from quorate.metadata.acls.permissions import (
 )
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.explained import error_text
-from quorate.metadata.printable import Lines, printable
+from quorate.metadata.explained import ErrorKind, error_text
+from quorate.metadata.printable import printable
 from quorate.metadata.protocol.acls import (
     AclCreation,
     CreateAclsRequest,
@@ -182,14 +184,12 @@ async def add_acls(
     session: CommandSession,
     resources: ResourceOptions,
     access: _Access,
-    as_typed: Annotated[
-        bool, typer.Option("--as-typed", help="Add a DENY even if it seems to match nothing.")
-    ] = False,
+    as_typed: AsTypedOption = False,
 ) -> None:
     """Adds ACLs, and says which of them existed already.
 
     Adds an ACL for each operation, principal and host, on each resource. Default operation: All.
-    --topic a,b names two topics.
+    --topic a,b names two topics. An ACL that seems to match nothing, such as one for a host name, is refused.
 
     As in Kafka's tools, spaces around principals, hosts and resource names are removed, except from a transactional id.
     """
@@ -212,14 +212,11 @@ async def add_acls(
     targets = _required(list(dict.fromkeys(named)))
     rights = _resource_operations(targets, access)
     acls = _build_acls(rights, pattern, grantees)
-    denied = [grantee for grantee in grantees if grantee[0] is Permission.DENY]
-    if denied and not as_typed and (doubts := dict.fromkeys(_warnings(rights, pattern, denied))):
-        raise WrongUsage(
-            "This DENY would probably protect nothing.",
-            why=Lines.of(*doubts),
-            remedy="correct it, or add --as-typed if it is intended",
-        )
-    session.printer.warn(_warnings(rights, pattern, grantees))
+    refuse_mistakes(
+        "No ACL was added, because one would probably have no effect.",
+        _mistakes(rights, pattern, grantees),
+        as_typed=as_typed,
+    )
     await _add(session, acls)
 
 
@@ -241,7 +238,8 @@ async def _add(session: CommandSession, acls: Sequence[Acl]) -> None:
     existing = sum(changed is False for changed in written.values())
     summary = f"Added {plural(len(written) - existing, 'ACL')}"
     summary += f"; {existing:,} existed already." if existing else "."
-    session.printer.show({"acls": documents}, _changes_table(written), *([summary] if written else []))
+    table = _results_table({acl: change_text(changed) for acl, changed in written.items()})
+    session.printer.show({"acls": documents}, table, *([summary] if written else []))
     check_items("added", errors, len(acls))
 
 
@@ -287,35 +285,30 @@ async def remove_acls(
         bool, typer.Option("--dry-run", help="Show what would be removed; change nothing.")
     ] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", "--force", help="Do not ask for confirmation.")] = False,
+    as_typed: AsTypedOption = False,
 ) -> None:
     """Removes the ACLs that `add` creates with the same options.
 
     Without a principal, removes all ACLs of the given resources. --topic a,b names two topics.
+
+    Fails if an ALLOW does not exist, but a similar one for the same principal and resource remains, such as Write
+    instead of All. If that one is meant to stay, add --as-typed.
 
     If a stored ACL has exactly the list, or the untrimmed or blank name, that you give, only that ACL is removed. The
     command then fails if an ALLOW that `add` creates with these options remains.
     """
     pattern = _pattern(resources.resource_pattern_type)
     targets = _required(targets_of(resources))
-    grantees = _grantees(access)
-    if grantees:
-        rights = _resource_operations(targets, access)
-        filters = tuple(convert_acl(acl, DeleteAclsFilter) for acl in _build_acls(rights, pattern, grantees))
-    elif access.operation or access.producer or access.consumer or access.idempotent:
-        raise WrongUsage(
-            "No principal given.",
-            why="without a principal, all ACLs of a resource are removed, whatever the operation",
-            remedy="add --allow-principal or --deny-principal, or omit the operations",
-        )
-    else:
-        filters = tuple(_resource_filter(target, pattern) for target in targets)
-    filters, spared_filters = await _as_stored(session, filters, latest=True)
+    filters, spared_filters = await _as_stored(
+        session, _removal_filters(targets, pattern, access), latest=True
+    )
     spared = await _describe_acls(session, spared_filters, latest=True)
     if dry_run:
         acls = await _describe_acls(session, filters, latest=True)
         session.printer.warn(_impact(acls, targets).warnings)
         _show_removed(session, acls, f"Would remove {plural(len(acls), 'ACL')}.", dry_run=True)
         _check_revoked(session, spared, acls, dry_run=True)
+        await _check_near_allows(session, filters, acls, as_typed=as_typed)
         return
 
     async def read() -> Impact:
@@ -326,7 +319,7 @@ async def remove_acls(
     impact = await show_impact(session, read)
     if not yes:
         named = ", ".join(f"{target.type.name.lower()} {target.name}" for target in targets)
-        what = "the given ACLs" if grantees else "ALL ACLs"
+        what = "the given ACLs" if _grantees(access) else "ALL ACLs"
         heading = f"This removes {what} of: {named} (pattern type {resources.resource_pattern_type})."
         matched = [] if impact is None else impact.targets or ["remove no ACL, since none matches"]
         confirm([heading, *(f"Would {target}." for target in matched)], "Remove them?")
@@ -334,7 +327,50 @@ async def remove_acls(
             raise Refused(
                 "Nothing was changed.", why="more ACLs match than were shown", remedy="repeat the command"
             )
-    _check_revoked(session, spared, await _remove(session, filters), dry_run=False)
+    removed = await _remove(session, filters)
+    _check_revoked(session, spared, removed, dry_run=False)
+    await _check_near_allows(session, filters, removed, as_typed=as_typed)
+
+
+def _removal_filters(targets: Sequence[Target], pattern: int, access: _Access) -> list[DeleteAclsFilter]:
+    if grantees := _grantees(access):
+        rights = _resource_operations(targets, access)
+        return [convert_acl(acl, DeleteAclsFilter) for acl in _build_acls(rights, pattern, grantees)]
+    if access.operation or access.producer or access.consumer or access.idempotent:
+        raise WrongUsage(
+            "No principal given.",
+            why="without a principal, all ACLs of a resource are removed, whatever the operation",
+            remedy="add --allow-principal or --deny-principal, or omit the operations",
+        )
+    return [_resource_filter(target, pattern) for target in targets]
+
+
+async def _check_near_allows(
+    session: CommandSession, sent: Sequence[DeleteAclsFilter], removed: Sequence[Acl], *, as_typed: bool
+) -> None:
+    """Fails if a filter has matched nothing, while a similar ALLOW still grants the access that it names."""
+    filters = [convert_acl(acl_filter, AclFilter) for acl_filter in sent]
+    missed = near_acls.missed_allows(filters, removed)
+    if not missed:
+        return
+    wider = dict.fromkeys(convert_acl(near_acls.widened(each), DeleteAclsFilter) for each in missed)
+    stored = None
+    async with reading_earlier_values(session) as reader:
+        stored = await _describe_acls(reader, wider, latest=True)
+    if stored is None:
+        session.printer.warn(["could not check whether a similar ACL still allows this access"])
+        return
+    # A broker that lags behind the controller may still list what a filter has removed.
+    remaining = (acl for acl in stored if not any(each.matches(acl) for each in filters))
+    near = (acl for acl in remaining if any(near_acls.is_near(each, acl) for each in missed))
+    refuse_mistakes(
+        "An ACL that you named does not exist, and a similar one still allows access.",
+        (f"this ACL remains: {acl_sentence(acl)}" for acl in near),
+        as_typed=as_typed,
+        remedy="to remove it, give its --operation, --allow-host and --resource-pattern-type. If it is meant to "
+        "stay, as in a playbook that narrows an ACL, add --as-typed",
+        kind=ErrorKind.REFUSED,
+    )
 
 
 def _impact(acls: Sequence[Acl], targets: Sequence[Target]) -> Impact:
@@ -370,7 +406,7 @@ async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]
 def _show_removed(session: CommandSession, acls: Sequence[Acl], *summary: str, dry_run: bool) -> None:
     session.printer.show(
         {"acls": [acl_document(acl) | {"changed": True} for acl in acls]},
-        _changes_table(dict.fromkeys(acls, True), dry_run=dry_run),
+        _results_table(dict.fromkeys(acls, "would remove" if dry_run else "removed")),
         *summary,
     )
 
@@ -558,7 +594,7 @@ def _check_short_forms(kinds: set[Resource], *, producer: bool, consumer: bool) 
         )
 
 
-def _warnings(
+def _mistakes(
     rights: Sequence[tuple[Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
 ) -> Iterable[str]:
     for target, operation in rights:
@@ -618,9 +654,5 @@ def _table(acls: Sequence[Acl]) -> Table:
     return Table(_TITLES, [tuple(acl_document(acl).values()) for acl in acls])
 
 
-def _changes_table(changes: Mapping[Acl, Changed], *, dry_run: bool = False) -> Table:
-    rows = [
-        (*acl_document(acl).values(), change_text(changed, dry_run=dry_run))
-        for acl, changed in changes.items()
-    ]
-    return Table((*_TITLES, "RESULT"), rows)
+def _results_table(results: Mapping[Acl, str]) -> Table:
+    return Table((*_TITLES, "RESULT"), [(*acl_document(acl).values(), text) for acl, text in results.items()])

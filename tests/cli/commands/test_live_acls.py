@@ -76,7 +76,10 @@ def test_a_prefixed_acl_is_listed_for_matching_names_and_removed(ask, settled, t
 
 
 def test_acls_list_warns_of_hosts_that_match_no_client(ask, settled, run, bootstrap, topic):
-    assert ask(f"acls add --topic {topic} --allow-principal User:eve --allow-host example.com")[0] == 0
+    assert (
+        ask(f"acls add --topic {topic} --allow-principal User:eve --allow-host example.com --as-typed")[0]
+        == 0
+    )
     settled(f"acls list --topic {topic}", lambda document: len(document["acls"]) == 1)
 
     listed = run(*f"acls list --topic {topic} --bootstrap {bootstrap}".split())
@@ -88,9 +91,7 @@ def test_acls_list_warns_of_hosts_that_match_no_client(ask, settled, run, bootst
 def test_cluster_acls_are_added_and_removed_by_exact_operation(ask):
     code, added = ask("acls add --cluster --allow-principal User:ops --operation Alter")
     assert (code, added["acls"][0]["resource_name"]) == (0, "kafka-cluster")
-    assert ask("acls remove --cluster --allow-principal User:ops --yes")[1] == {
-        "acls": []
-    }  # ALL was not given
+    assert ask("acls remove --cluster --allow-principal User:ops --yes --as-typed")[1] == {"acls": []}
     assert (
         len(ask("acls remove --cluster --allow-principal User:ops --operation Alter --yes")[1]["acls"]) == 1
     )
@@ -148,7 +149,7 @@ def _names(document):
 @pytest.mark.parametrize("pattern", ["literal", "prefixed"])
 def test_add_splits_topics_but_not_groups(ask, topic, pattern):
     both = f"{topic}-a, {topic}-b"
-    line = f"acls add --allow-principal User:a --resource-pattern-type {pattern}"
+    line = f"acls add --allow-principal User:a --resource-pattern-type {pattern} --as-typed"
 
     code, added = ask(line, "--topic", both, "--topic", f"{topic}-a", "--group", both)
 
@@ -209,7 +210,7 @@ def test_remove_fails_while_a_stored_spelling_hides_a_grant(
     )
     with monkeypatch.context() as earlier_release:
         earlier_release.setattr("quorate.cli.commands.acls._new_targets", lambda target, _: [target])
-        assert ask("acls add", *options)[0] == 0
+        assert ask("acls add --as-typed", *options)[0] == 0
     granted = _names(ask("acls add", *options)[1])
     settled(listing, lambda document: _names(document) == sorted([stored, *granted]))
 
@@ -228,15 +229,74 @@ def test_remove_fails_while_a_stored_spelling_hides_a_grant(
     [
         "--deny-principal User:a,User:b",
         "--deny-principal user:a",
+        "--allow-principal user:a",
+        "--allow-principal User:a --allow-host example.com",
         "--deny-principal User:app-*",
         "--deny-principal User:a --deny-host 0.0.0.0",
         "--deny-principal User:a --group billing-*",
         "--deny-principal User:a --operation ClusterAction",
     ],
 )
-def test_a_deny_that_seems_to_match_nothing_is_added_only_as_typed(ask, mistake):
-    code, refused = ask(f"acls add --topic doubted {mistake}")
+def test_an_acl_that_seems_to_match_nothing_is_added_only_as_typed(ask, mistake):
+    options = f"--topic doubted {mistake}"
+
+    code, refused = ask(f"acls add {options}")
 
     assert (code, "--as-typed" in str(refused["error"])) == (2, True)
-    assert ask(f"acls add --topic doubted {mistake} --as-typed")[0] == 0
-    assert ask(f"acls add --topic doubted {mistake.replace('--deny', '--allow')}")[0] == 0
+    assert ask(f"acls remove {options} --yes") == (0, {"acls": []})
+    code, added = ask(f"acls add {options} --as-typed")
+    assert code == 0
+    code, removed = ask(f"acls remove {options} --yes")
+    assert (code, _acls(removed)) == (0, _acls(added))
+
+
+@pytest.fixture
+def remove_after(ask, settled, run, bootstrap, topic):
+    """Adds ACLs for a new user and topic, and returns a function that removes with other options."""
+    named = f"--topic {topic} --allow-principal User:{topic}"
+
+    def add(stored):
+        code, added = ask(f"acls add {named} {stored}")
+        assert code == 0
+        settled(f"acls list --principal User:{topic}", lambda listed: {*_acls(added)} <= {*_acls(listed)})
+        return lambda options: run(*f"acls remove {named} {options} --bootstrap {bootstrap}".split())
+
+    return add
+
+
+def test_remove_fails_if_nothing_matches_and_a_near_allow_remains(remove_after):
+    remove = remove_after("--producer")
+
+    for flags, code in (("--dry-run", 1), ("--yes", 1), ("--yes --as-typed", 0)):
+        ran = remove(flags)
+        assert (ran.code, "ALLOW Write on literal topic" in ran.err) == (code, True)
+        assert ("add --as-typed" in ran.err) == bool(code)
+
+
+def test_remove_takes_what_matches_and_fails_for_the_rest(remove_after):
+    remove_after("--operation Read")
+    remove = remove_after("--operation Write --allow-host 10.0.0.1")
+
+    ran = remove("--operation Read,Write --yes")
+
+    assert (ran.code, ran.out.splitlines()[-1]) == (1, "Removed 1 ACL.")
+    assert ("ALLOW Write" in ran.err, "ALLOW Read" in ran.err) == (True, False)
+
+
+def test_remove_without_a_principal_fails_if_only_the_prefix_has_acls(remove_after, ask, topic):
+    remove_after("--resource-pattern-type prefixed")
+
+    assert ask(f"acls remove --topic {topic} --yes")[0] == 1
+    for _ in range(2):
+        assert ask(f"acls remove --topic {topic} --resource-pattern-type prefixed --yes")[0] == 0
+
+
+def test_a_complete_removal_can_be_repeated(remove_after):
+    remove_after("--operation Read")
+    remove = remove_after("--producer")
+
+    planned, first, second = (remove(f"--producer {flag}") for flag in ("--dry-run", "--yes", "--yes"))
+
+    assert planned.out.splitlines()[1].endswith("  would remove")
+    assert (first.code, first.out.splitlines()[1].split()[-1]) == (0, "removed")
+    assert (second.code, second.out, "remains" in second.err) == (0, "No ACL matched.\n", False)
