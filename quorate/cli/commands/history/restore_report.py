@@ -73,10 +73,10 @@ class Report:
 
     @property
     def missed_count(self) -> int:
-        """The selected changes that make the command fail. A throttle counts only as a part of a single change:
-        otherwise every move of replicas would fail the restores during and after it.
+        """The selected changes that make the command fail. A key that no restore changes counts only as a part of a
+        single change: otherwise each later throttle or guardrail would fail the restore of an earlier state.
         """
-        missed = [why for _, why in self.plan.left_out if self.change or why is not Exclusion.THROTTLE]
+        missed = [why for _, why in self.plan.left_out if self.change or not isinstance(why, Exclusion)]
         return len(missed) + len(self.plan.deleted_topics)
 
     @property

@@ -114,7 +114,7 @@ def test_a_restore_of_all_ends_with_what_still_differs_and_its_commands_repair_t
     assert "restore that first, with --broker-defaults" in document["left_out"][0]["why"]
     commands = [shlex.split(part["command"])[1:] for part in document["remaining"] if part["command"]]
     assert (len(commands), "--accept-risks" in str(commands)) == (4, False)
-    shared = call_main(*commands[0], "--yes", "--json").checked(1).json()
+    shared = call_main(*commands[0], "--yes", "--json").checked().json()
     assert [field["name"] for part in shared["remaining"] for field in part["fields"]] == [
         "log.cleaner.threads"
     ]

@@ -74,18 +74,23 @@ def test_the_secrets_of_a_broker_are_named_without_their_values():
         assert ("ssl.key.password" in text, "s3cret" in text) == (True, False)
 
 
-def test_a_throttle_is_always_named_but_fails_only_the_undo_of_its_change():
+@pytest.mark.parametrize(
+    ("record", "selected"),
+    [
+        (config("orders", THROTTLES[0], "*"), {"resources": [(Resource.TOPIC, Pattern.LITERAL, "orders")]}),
+        (config("", "num.io.threads", "9", BROKER), {"brokers": [""]}),
+    ],
+)
+def test_a_key_that_no_restore_changes_is_always_named_but_fails_only_the_undo_of_its_change(
+    record, selected
+):
     log = Log()
     log.create("orders")
-    earlier, orders = log.image(), [(Resource.TOPIC, Pattern.LITERAL, "orders")]
-    offset = log.write(config("orders", THROTTLES[0], "*"))
-    reports = (
-        report_of(earlier, log.image(), resources=orders),
-        report_of_change(log, offset, resources=orders),
-    )
+    earlier, offset = log.image(), log.write(record)
+    reports = report_of(earlier, log.image(), **selected), report_of_change(log, offset, **selected)
     assert [report.missed_count for report in reports] == [0, 1]
     assert all(
-        THROTTLES[0] in "".join(report.lines()) and THROTTLES[0] in summary(report) for report in reports
+        record.name in "".join(report.lines()) and record.name in summary(report) for report in reports
     )
 
 
