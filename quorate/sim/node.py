@@ -260,7 +260,8 @@ class SimNode:
         self.disk.log.crash(self.rng)
         lost = before - self.disk.log.summary().end.offset
         self.marks["crash that loses records" if lost else "crash"] += 1
-        self.trace.fault(self.name, f"crashes, {lost} unflushed records are lost")
+        records = "1 unflushed record is" if lost == 1 else f"{lost} unflushed records are"
+        self.trace.fault(self.name, f"crashes, {records} lost")
         self.trace.state(self)
 
     def exit(self) -> None:

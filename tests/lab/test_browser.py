@@ -16,6 +16,7 @@ from tests.rigs.sizes import size
 
 MARKUP = "<!--<script><img src=x>"
 LAPTOP, PHONE = {"width": 1366, "height": 768}, {"width": 380, "height": 800}
+LOW_LAPTOP = {"width": 1366, "height": 640}
 
 # For each time: the texts of the labels, and what is covered by a label, as the browser has drawn it.
 MEASURE_LABELS = """(times) => times.map((time) => {
@@ -218,6 +219,61 @@ def test_a_slider_brings_its_result_into_view(lab, page):
     page.press("#option-w", "End")
     expect(node(page, "writer")).to_contain_text("W = 5")
     expect(node(page, "writer")).to_be_in_viewport()
+
+
+@pytest.mark.parametrize("screen", [LOW_LAPTOP, LAPTOP], ids=str)
+def test_a_slider_beside_the_player_stays_in_view_and_its_notice_covers_none(lab, page, screen):
+    page.set_viewport_size(screen)
+    open_paused(page, lab.entry_url("quorums/2"))
+
+    def sliders_are_seen():
+        ready(page)
+        return all(slider.evaluate(IS_SEEN) for slider in page.locator("#sliders input").all())
+
+    page.press("#option-r", "End")
+    expect(node(page, "reader")).to_contain_text("R = 5")
+    assert sliders_are_seen()
+    page.press("#option-n", "Home")
+    expect(page.get_by_role("alert")).to_contain_text("Raise N")
+    assert sliders_are_seen()
+    assert page.get_by_role("alert").evaluate(IS_SEEN)
+    page.press("#option-r", "Home")
+    expect(page.get_by_role("alert")).to_have_count(0)
+
+
+def test_the_keys_go_to_the_player_after_a_write_with_enter_until_the_value_is_edited(cluster):
+    cluster.evaluate("() => { window.requestAnimationFrame = () => 0; }")
+    cluster.locator(".node:not(.leader)").first.click()
+    cluster.fill("#value", "mine")
+    cluster.keyboard.press("Enter")
+    expect(cluster.locator("#value")).to_have_value("mine")
+    for label in ("Pause", "Play"):
+        cluster.keyboard.press("Space")
+        assert cluster.text_content("#play") == label
+    cluster.keyboard.type("2 3")
+    assert cluster.input_value("#value") == "mine2 3"
+
+    cluster.click(".node.leader")
+    cluster.press("#value", "Enter")
+    expect(cluster.locator("#caption")).to_contain_text("waiting")
+    ready(cluster)
+    before = cluster.text_content("#clock")
+    cluster.keyboard.press("ArrowRight")
+    cluster.keyboard.type("next")
+    assert (cluster.text_content("#clock") != before, cluster.input_value("#value")) == (True, "next")
+
+
+@pytest.mark.parametrize("screen", [{"width": 1024, "height": 600}, LOW_LAPTOP], ids=str)
+def test_a_low_window_shows_all_logs_while_a_node_is_selected(lab, page, screen):
+    page.set_viewport_size(screen)
+    with page.expect_response("**/api/run") as response:
+        open_paused(page, lab.entry_url("split-brain/2"))
+    node(page, "n3").click()
+
+    times = [caption["at_ms"] for caption in response.value.json()["captions"]]
+    assert [logs for logs, _ in page.evaluate(MEASURE_HIDDEN_ROWS, times)] == [0] * len(times)
+    page.locator("#player").scroll_into_view_if_needed()
+    assert [row.evaluate(IS_SEEN) for row in page.locator(".log").all()] == [True] * 5
 
 
 def test_a_written_value_stays_text_and_is_committed(cluster):

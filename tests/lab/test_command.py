@@ -82,6 +82,7 @@ def test_an_export_overwrites_no_other_page(scenario, tmp_path):
         ("def scenario(run)\n", "SyntaxError.*line 1"),
         ("def scenario(run):\n    run.click('crash', 'n9')", "line 2\n.*no node 'n9'"),
         ("def scenario(run):\n    run.until(lambda: False, 50)", "line 2\n.*did not hold"),
+        ("def scenario(run):\n    run.wait(0.5)\n    run.wait(1)", "line 2\n.*whole milliseconds"),
         ("OPTIONS = {'voters': 50}\ndef scenario(run): pass", "from 1 to 7, not 50"),
     ],
 )

@@ -91,6 +91,11 @@ def _cut(run: Run[Register]) -> None:
     read = _write_or_read(run)
     if read.content is None:
         run.caption(f"The reader cannot reach {model.r} replicas. It fails, and so it returns nothing wrong.")
+    elif write.content is None:
+        run.caption(
+            f'The reader needs only {model.r}, and gets "{read.content.value}". That is not an old read: the write '
+            "has failed, so this is still the last acknowledged value."
+        )
     else:
         run.caption(
             f'The reader needs only {model.r}. It gets "{read.content.value}" for as long as the cut lasts.'
@@ -173,8 +178,8 @@ LESSON: Final = Lesson(
         Step(
             title="An old value or an error",
             text="A cut separates the reader from every replica that has the new value. No protocol can "
-            "return that value now. Small quorums return the old value. Overlapping quorums "
-            "return an error.",
+            "return that value now. Small quorums return the old value. With overlapping quorums, "
+            "the write or the read fails with an error.",
             task="Watch it with W = R = 1, and then set both to 3.",
             model=Register,
             script=_cut,

@@ -4,6 +4,14 @@ import { el } from "./base.js";
 
 const valueInput = el("input", { id: "value", maxlength: 24, size: 6, "aria-label": "Value", autocomplete: "off" });
 
+let isSent = false;
+for (const name of ["keydown", "input", "pointerdown"]) valueInput.addEventListener(name, () => { isSent = false; });
+
+/** A rejected value stays in its field, but the keys go to the player until the reader turns to it again. */
+export function isEditingValue() {
+  return valueInput.value !== "" && !isSent;
+}
+
 /** Offers a value that the run has not used yet. */
 export function suggestValue(clicks) {
   let number = 1;
@@ -33,6 +41,7 @@ function control(action, nodes, act, clicks) {
     event.preventDefault();
     const typed = valueInput.value;
     valueInput.value = "";
+    isSent = true;
     const isAccepted = await act(action.name, nodes, typed.trim() || valueInput.placeholder);
     if (!isAccepted) valueInput.value ||= typed;
   };

@@ -1,5 +1,6 @@
 // The lab's page. It holds the state, asks the server for the run of that state, and plays it.
 
+import { isEditingValue } from "./actions.js";
 import { el, embeddedData, errorBox, fill, get, post, themeButton } from "./base.js";
 import { RunView } from "./run_view.js";
 import { showLesson, showMenu } from "./lesson.js";
@@ -35,8 +36,11 @@ async function fetchRun(request) {
   return exported.runs[step - 1];
 }
 
-/** Shows the run of a state. If there is none, the page keeps the run that it has, says why, and returns false. */
-async function load(request, shouldPlay, time = null) {
+/**
+ * Shows the run of a state. If there is none, the page keeps the run that it has, says why in the element
+ * `problemId`, and returns false.
+ */
+async function load(request, shouldPlay, time = null, problemId = "problem") {
   const own = loading = { request, shouldPlay, time };
   player.setPlaying(false);
   document.body.setAttribute("aria-busy", "true");
@@ -44,7 +48,7 @@ async function load(request, shouldPlay, time = null) {
   if (own !== loading) return false;
   loading = null;
   if (answer instanceof Error) {
-    report(answer);
+    report(answer, problemId);
     player.setPlaying(false);
   } else {
     const before = run?.state;
@@ -66,9 +70,11 @@ async function load(request, shouldPlay, time = null) {
   return !(answer instanceof Error);
 }
 
-function report(error) {
+function report(error, id = "problem") {
   const close = el("button", { onclick: () => report(null), "aria-label": "Dismiss" }, "×");
-  fill(byId("problem"), error ? [errorBox(error), close] : []);
+  for (const place of document.querySelectorAll(".problem")) {
+    fill(place, error && place.id === id ? [errorBox(error), close] : []);
+  }
 }
 
 function openAddress() {
@@ -76,16 +82,21 @@ function openAddress() {
   return load({ text: location.hash.slice(1) || lessons[0].name }, (state) => autoplay && !state.at_ms);
 }
 
-/** Afterwards the reader sees what has changed: the run, or else only the measurements. */
-async function restart(changes) {
+/** Afterwards the reader sees what has changed: the run, or else only the measurements. Tells whether it started. */
+async function restart(changes, problemId) {
   const before = run;
-  await load({ ...run.state, clicks: [], at_ms: 0, ...changes }, () => autoplay);
+  if (!await load({ ...run.state, clicks: [], at_ms: 0, ...changes }, () => autoplay, null, problemId)) return false;
   const differs = (key) => JSON.stringify(before[key]) !== JSON.stringify(run[key]);
   reveal(differs("measured") && !differs("frames") ? "measured" : "player");
+  return true;
 }
 
-function setOption(name, value) {
-  restart({ options: { ...run.state.options, [name]: value } });
+/** A slider beside the player stays in view, even if a part of its result does not. */
+async function setOption(name, value) {
+  const hasStarted = await restart({ options: { ...run.state.options, [name]: value } }, "slider-problem");
+  if (byId("slider-problem").hasChildNodes()) reveal("slider-problem");
+  const isBeside = byId("sliders").getBoundingClientRect().right <= byId("player").getBoundingClientRect().left;
+  if (hasStarted && isBeside) reveal("sliders");
 }
 
 /**
@@ -187,7 +198,8 @@ async function share() {
 
 /** A control keeps its keys only for a reader who came to it with the keyboard, or who is editing a text. */
 function ownsKey({ target, key }) {
-  if (target.closest("dialog[open]") || (target.id === "value" && target.value)) return true;
+  if (target.closest("dialog[open]")) return true;
+  if (target.id === "value") return isEditingValue();
   const controls = key === " " ? "button, summary, [role=button], input:not([type=range])" : "input:not(#time)";
   return !usesPointer && target.closest(`${controls}, select`) !== null;
 }
@@ -198,7 +210,7 @@ function onKey(event) {
   if (!id || !run || event.altKey || event.ctrlKey || event.metaKey || ownsKey(event)) return;
   event.preventDefault();
   event.stopPropagation();
-  if (usesPointer) event.target.blur();
+  if (usesPointer && event.target.id !== "value") event.target.blur();
   byId(id).click();
 }
 

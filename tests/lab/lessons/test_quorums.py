@@ -62,6 +62,14 @@ def test_behind_a_cut_a_read_is_old_or_fails() -> None:
     assert CUT.play(w=3, r=3).model.results[-1].content is None
 
 
+def test_behind_a_cut_overlapping_quorums_fail_and_the_last_caption_says_which() -> None:
+    for options in CHOICES:
+        run = CUT.play(**options)
+        write, read = (result.content is not None for result in run.model.results[-2:])
+        assert not (write and read and run.model.overlaps), options
+        assert ("the write has failed" in run.captions[-1][1]) == (read and not write), options
+
+
 @pytest.mark.parametrize(
     ("w", "r", "shares"), [(3, 3, ("99.144%", "99.144%")), (5, 1, ("59.049%", "99.999%"))]
 )
