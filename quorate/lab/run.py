@@ -31,7 +31,9 @@ class Run[M: Model]:
     def wait(self, duration_ms: int) -> None:
         """Lets simulated time pass."""
         if type(duration_ms) is not int:
-            raise LabError(f"Cannot wait {duration_ms!r}: give whole milliseconds, such as 500 for half a second.")
+            raise LabError(
+                f"Cannot wait {duration_ms!r}: give whole milliseconds, such as 500 for half a second."
+            )
         schedule, end_ms = self.model.schedule, self.now_ms + duration_ms
         if not self.now_ms <= end_ms <= MAX_RUN_MS:
             raise LabError(f"Cannot wait {duration_ms} ms: a run goes forward and ends at {MAX_RUN_MS} ms.")

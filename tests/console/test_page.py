@@ -15,12 +15,13 @@ from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import AccessControlEntryRecord
 from quorate.procedures.backups.backup import write_backup
+from quorate.raft.log.layout import segment_name, snapshot_name
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.cli.command import dev_cluster
 from tests.disks.directories import CLUSTER
 from tests.e2e.kafka.kraft import kraft_cluster
 from tests.history.logs import Log, busy_day, config
-from tests.rigs.browser import served_command
+from tests.rigs.browser import PATIENCE_MS, served_command
 from tests.rigs.commands import quorate
 from tests.rigs.sizes import FULL
 
@@ -161,6 +162,51 @@ def test_go_to_rejects_an_impossible_date_and_the_future(page, stopped):
         enter(page, "Go to", typed)
         assert words in page.get_by_label("Go to").evaluate("input => input.validationMessage")
         assert "at=" not in page.url
+
+
+def test_go_to_means_the_start_of_a_second_and_does_not_guess_when_the_clocks_change(browser, stopped):
+    with browser.new_context(timezone_id="Europe/Berlin") as context:
+        context.set_default_timeout(PATIENCE_MS)
+        page = context.new_page()
+        page.goto(stopped.entry_url())
+        for typed in ("2025-10-26 2:30", "2025-03-30 2:30"):
+            enter(page, "Go to", typed)
+            assert "needs a zone" in page.get_by_label("Go to").evaluate("input => input.validationMessage")
+        for typed, seconds in (
+            ("2025-10-26 3:00", 1_761_444_000),
+            ("2025-10-26 02:30+01:00", 1_761_442_200),
+            ("2025-10-26 1:59:59", 1_761_436_799),
+        ):
+            enter(page, "Go to", typed)
+            expect(page).to_have_url(re.compile(f"at=t{seconds}000$"))
+
+
+def test_a_deleted_topics_page_leads_to_the_state_before_its_deletion(page, stopped):
+    page.goto(stopped.entry_url("view=topic&topic=gone"))
+    page.locator("#deletion").get_by_role("link", name="before").click()
+
+    expect(page.locator("#facts")).to_contain_text("1 partition")
+
+
+def test_a_damaged_directory_claims_neither_an_end_nor_a_beginning(page, tmp_path):
+    log = Log()
+    paths = [pathlib.Path(log.save(tmp_path / name)) for name in ("late", "first", "snapshot")]
+    for path, batch in zip(paths, (log.batches[-2], log.batches[0]), strict=False):
+        segment = path / segment_name(0)
+        segment.write_bytes(segment.read_bytes().replace(batch.data, bytes(len(batch.data))))
+    (paths[2] / snapshot_name(log.batches[-1].end)).write_bytes(b"damage" * 20)
+
+    with served_command("console", "-d", *map(str, paths)) as served:
+        for source, alert, part, text in (
+            (0, "damaged", "#moment", "Last readable record"),
+            (1, "damaged", "#content", "No record was read"),
+            (2, "newest snapshot cannot be loaded", "#moment", "End of the log"),
+        ):
+            page.goto("about:blank")
+            page.goto(served.entry_url(f"source={source}"))
+            expect(page.locator(part)).to_contain_text(text)
+            expect(page.get_by_role("alert")).to_contain_text(alert)
+            assert "1970-" not in page.text_content("main")
 
 
 @pytest.mark.parametrize("view", ["topic", "history", "compare", "topics", "partitions"])

@@ -167,6 +167,20 @@ def test_a_write_is_lost_even_if_another_with_its_value_survives(value, lost):
     assert run.outcome().text == f"Your write {value} at n1: acknowledged."
 
 
+def test_a_crash_counts_its_lost_records_in_words():
+    texts = set()
+    for seed in range(6):
+        run = Run(Raft(seed, {"voters": 1}))
+        run.until(run.model.settled)
+        run.click("disk", "n1")
+        run.click("write", "n1", value="A")
+        run.wait(20)
+        run.click("crash", "n1")
+        texts |= {line.text for line in run.model.lines if "unflushed" in line.text}
+
+    assert texts == {"crashes, 0 unflushed records are lost", "crashes, 1 unflushed record is lost"}
+
+
 def test_the_summary_of_a_single_voter_that_is_down_names_no_count():
     run = Run(Raft(1, {"voters": 1}))
     run.click("crash", "n1")
