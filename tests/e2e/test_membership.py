@@ -151,3 +151,4 @@ async def test_remove_controller_refuses_to_leave_no_running_majority(make_clust
         assert "no majority" in refused["error"]["what"]
         document = await quorum(cluster, "remove-controller", "1")
         assert voters(document) == [2, 3]
+        assert (await quorum(cluster, "remove-controller", "1"))["changes"] == []  # it is still registered

@@ -53,6 +53,8 @@ async def test_the_quorum_commands_show_and_change_the_voters(tmp_path):
         )
         _, changed = await m.quorum(2, "remove-controller", "3")
         assert [one["id"] for one in changed["voters"]] == [1, 2]
+        codes = [(await m.quorum(2, "remove-controller", member))[0] for member in ("3", "9")]
+        assert codes == [0, 1], "a removal can be repeated, but member 9 is unknown"
         _, changed = await m.quorum(1, "add-controller", "3")
         assert [one["id"] for one in changed["voters"]] == [1, 2, 3]
 

@@ -128,9 +128,9 @@ def test_plans_during_a_stuck_move_have_the_real_replication_factor(run, tmp_pat
     topics.write_text(json.dumps({"version": 1, "topics": [{"topic": "t"}]}))
     with started(tmp_path / "cluster", ClusterSpec(controllers=1, brokers=2)) as cluster:
 
-        def ask(line):
+        def ask(line, code=0):
             where = ("--bootstrap", cluster["bootstrap_controllers"], "--output", "json", "--timeout", "60")
-            return run(*line.split(), *where).checked().json()
+            return run(*line.split(), *where).checked(code).json()
 
         def execute(broker):
             plan.write_text(
@@ -154,6 +154,14 @@ def test_plans_during_a_stuck_move_have_the_real_replication_factor(run, tmp_pat
             ask(f"partitions reassign cancel {selection}")
             assert ask("partitions reassign list") == {"partitions": []}
             execute(102)
+        both = [{"topic": name, "partition": 0, "replicas": [102]} for name in ("deleted", "t")]
+        plan.write_text(json.dumps({"version": 1, "partitions": both}))
+        cancelled = ask(f"partitions reassign cancel --reassignment-json-file {plan}", code=1)["partitions"]
+        assert [part["error"] and part["error"]["code"] for part in cancelled] == [
+            "UNKNOWN_TOPIC_OR_PARTITION",
+            None,
+        ]
+        execute(102)
         generated = ask(f"partitions reassign generate --topics-to-move-json-file {topics} --broker-list 101")
         for assignment in (generated["current"], generated["proposed"], execute(101)["previous"]):
             assert assignment["partitions"][0]["replicas"] == [101]

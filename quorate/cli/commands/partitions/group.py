@@ -10,18 +10,19 @@ import enum
 import json
 import pathlib
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from functools import partial
 from itertools import chain
 from typing import Annotated, Any, Final
 
+import attrs
 import typer
 
 from quorate.admin.client import elections, impact_reading
 from quorate.admin.client.cluster_values import Partition
 from quorate.admin.client.guardrails import require_replication_floor
 from quorate.admin.client.impact import Impact
-from quorate.admin.client.reader import NoSource
+from quorate.admin.client.reader import ClusterReader, NoSource
 from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.topic_batches import in_parts
@@ -447,7 +448,10 @@ async def cancel(
     all_moves: Annotated[bool, typer.Option("--all", help="Cancel all reassignments.")] = False,
     dry_run: DryRunOption = False,
 ) -> None:
-    """Cancels reassignments and restores the original replicas."""
+    """Cancels reassignments and restores the original replicas.
+
+    If the file has a partition that does not exist, it cancels the others, and exits with 1.
+    """
     topics = {*parsing.names(topic or [])}
     if [reassignment_json_file is not None, bool(topics), all_moves].count(True) != 1:
         raise WrongUsage(
@@ -460,17 +464,37 @@ async def cancel(
     if idle := topics - {name for name, _ in moving}:
         with contextlib.suppress(NoSource):
             await require_topics(session, idle)
-    await show_impact(session, partial(cancellation_impact, session, moving), dry_run=dry_run)
+    idle_partitions = planned.keys() - moving.keys()
+
+    async def read_impact() -> Impact:
+        impact = await cancellation_impact(session, moving)
+        unknown = await _unknown_partitions(session, idle_partitions) if dry_run else {}
+        return attrs.evolve(impact, missing=_failed(unknown))
+
+    await show_impact(session, read_impact, dry_run=dry_run)
     if dry_run:
         return
     outcomes: dict[TopicPartition, tuple[ErrorCode, str | None]] = {}
     for keys in in_parts(sorted(moving)):
         outcomes |= await _alter(session, dict.fromkeys(keys))
     stopped = plural(len(moving) - len(_failed(outcomes)), "reassignment")
+    outcomes |= await _unknown_partitions(session, idle_partitions)
     session.printer.show({"partitions": _documents(outcomes)}, f"Cancelled {stopped}.")
     throttles = await _throttles(session, topics.union(name for name, _ in (*planned, *moving)))
     session.printer.warn(_throttle_warnings(throttles, reassignment_json_file))
-    check_items("cancelled", _failed(outcomes), len(moving))
+    check_items("cancelled", _failed(outcomes), len(outcomes))
+
+
+async def _unknown_partitions(session: CommandSession, keys: Set[TopicPartition]) -> _Outcomes:
+    """Returns an error for each partition that does not exist. If it cannot read the topics, it only warns."""
+    if not keys:
+        return {}
+    try:
+        existing = await ClusterReader(session).partitions({topic for topic, _ in keys})
+    except (Refused, RequestRejected, NoResponse) as error:
+        session.printer.warn([concatenated("could not check that the partitions exist: ", str(error))])
+        return {}
+    return dict.fromkeys(keys - existing.keys(), (ErrorCode.unknown_topic_or_partition, None))
 
 
 @reassign.command("list")
