@@ -24,7 +24,6 @@ from tests.disks.directories import CLUSTER, WALL_MS
 from tests.e2e.conftest import needs
 from tests.rigs.commands import call_main, environment
 from tests.rigs.ports import free_port
-from tests.rigs.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -165,6 +164,17 @@ def backups(tmp_path_factory, source):
     return [*saved, *earlier]
 
 
+@pytest.fixture
+def first_backups(tmp_path):
+    """The backups of only one quorum and one ensemble, which take a quarter of the nodes' starts."""
+    saved = []
+    for kind in (Controller, Member):
+        node = kind(tmp_path, f"first-{kind.command}")
+        node.format()
+        saved += run_and_save(node, "oldest", "second")
+    return saved
+
+
 def may_be_one_history(new, old):
     if old.is_of_previous_release:
         return read_backup_header(old.path).cluster_id == read_backup_header(new.path).cluster_id
@@ -183,9 +193,10 @@ def passes_the_other_tests(new, old):
     )
 
 
+@pytest.mark.full
 def test_a_rotation_removes_only_the_surplus_of_its_own_history(backups, tmp_path):
     saved_by_the_id, removed_releases = 0, set()
-    for seed in range(size(20, full=500)):
+    for seed in range(500):
         rng, folder, stored = random.Random(seed), tmp_path / str(seed), {}
         keep = rng.randint(1, 3)
         folder.mkdir()
@@ -208,7 +219,11 @@ def test_a_rotation_removes_only_the_surplus_of_its_own_history(backups, tmp_pat
     assert (saved_by_the_id > 0, removed_releases) == (True, {False, True})
 
 
-def test_the_previous_release_verifies_and_restores_backups_with_a_history_id(backups, source, tmp_path):
+@pytest.mark.parametrize("fixture", ["first_backups", pytest.param("backups", marks=pytest.mark.full)])
+def test_the_previous_release_verifies_and_restores_backups_with_a_history_id(
+    request, fixture, source, tmp_path
+):
+    backups = request.getfixturevalue(fixture)
     current = [backup for backup in backups if not backup.is_of_previous_release]
     assert None not in {read_backup_header(backup.path).history_id for backup in current}
     commands = [("snapshot", "verify", backup.path) for backup in current]

@@ -191,7 +191,7 @@ async def test_an_empty_founder_does_not_serve_beside_a_peer_without_a_leader(
         assert "listening" not in founder.files.log.read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.full
 async def test_a_founder_without_peers_fails_health_when_the_real_quorum_calls_it(
     make_cluster: MakeCluster,
 ) -> None:

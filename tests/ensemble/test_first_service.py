@@ -89,7 +89,7 @@ async def create_successor(m, how, keys):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("how", ["recover", "restore"])
+@pytest.mark.parametrize("how", [pytest.param("recover", marks=pytest.mark.full), "restore"])
 async def test_the_first_acknowledged_write_survives_the_loss_of_the_restored_member(tmp_path, how):
     async with members(tmp_path) as m:
         lines = {**m.lines([1, 2, 3], observers=[4]), **PATIENT}

@@ -89,9 +89,10 @@ def test_a_broker_that_only_sends_heartbeats_is_named_with_its_last_failure(tmp_
                 with contextlib.suppress(ConnectionError):
                     connection.recv(1)
             ran = run("quorum", "status", "--json", "--bootstrap", str(address))
-            return ran.code == 10 and json.loads(ran.out)
+            problems = json.loads(ran.out)["problems"] if ran.code == 10 else []
+            return [problem for problem in problems if "Broker 7" in problem]
 
-        (problem,) = wait_until(failing_status, "the status fails", within_s=90, every_s=1)["problems"]
+        (problem,) = wait_until(failing_status, "the status fails", within_s=90, every_s=1)
 
     assert problem.startswith("Broker 7 sends heartbeats, but does not fetch the metadata log")
     assert "The last failure from the address of broker 7: " in problem

@@ -72,7 +72,14 @@ async def status(cluster, ids, *options):
     return (await trio.to_thread.run_sync(call_main, *args)).checked(10)
 
 
-@pytest.mark.parametrize("name", ["static", "standalone", "initial", "no voters"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "static",
+        *(pytest.param(name, marks=pytest.mark.full) for name in ("standalone", "initial")),
+        "no voters",
+    ],
+)
 async def test_a_release_that_is_added_after_the_format_needs_a_new_format(tmp_path, name):
     async with controllers(tmp_path, (1,)) as cluster:
         settings, options = way(cluster, name, (1,))

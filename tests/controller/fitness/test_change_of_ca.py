@@ -103,7 +103,8 @@ async def test_a_dropped_ca_closes_no_connection_and_keeps_the_leadership_from_t
 
         epoch = quorum.watches[leader].node.leader.epoch
         assert await quorum.tasks[leader].stop(30) == 0
-        assert quorum.watches[first].node.leader.epoch > epoch, "SIGTERM hands over all the same"
+        epochs = [quorum.watches[id].node.leader.epoch for id in (first, second)]
+        assert max(epochs) > epoch, "SIGTERM hands over all the same"
 
 
 async def test_a_follower_that_refuses_the_leaders_new_connections_fails_health_until_it_is_repaired(

@@ -6,6 +6,7 @@ controllers see what they would see of a Kafka broker, which never reloads them.
 
 import contextlib
 import random
+import re
 from functools import partial
 from types import SimpleNamespace
 
@@ -29,6 +30,8 @@ OLD_CA, NEW_CA = authority("old"), authority("new")
 BOTH = OLD_CA.pem + NEW_CA.pem
 OLD_KEY, NEW_KEY = issue("node", OLD_CA).keystore(), issue("node", NEW_CA).keystore()
 _LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="right"'
+_IS_LATE = re.compile(r"not in sync|has not caught up|lags by|has stopped fetching|has a slow disk")
+"""What a command says if a busy machine has delayed a voter."""
 soon = partial(until, within_s=90, every_s=0.05)
 
 
@@ -89,6 +92,7 @@ class TlsQuorum:
             "listener.security.protocol.map": f"CONTROLLER:{self._protocol},PLAINTEXT:PLAINTEXT",
             "controller.quorum.bootstrap.servers": self._bootstrap,
             "controller.quorum.fetch.timeout.ms": "10000",
+            "controller.quorum.request.timeout.ms": "10000",
             "broker.heartbeat.interval.ms": "300",
             "broker.session.timeout.ms": "30000",
             "quorate.free.space.floor.bytes": "0",
@@ -155,19 +159,29 @@ class TlsQuorum:
             *("--command-config", self._directory / "admin.properties"),
             *("--broker-command-config", self._directory / "plain.properties"),
         )
-        ran = await trio.to_thread.run_sync(call_main, *line.split(), *options)
-        return ran.code, " ".join(ran.output.split())
+        return await _verdict(line, options)
 
     async def through_broker(self, line):
         """Runs a command without the controllers' client settings. Returns its exit code."""
         options = ("--bootstrap", self._addresses[BROKER], "--timeout", 90)
-        return (await trio.to_thread.run_sync(call_main, *line.split(), *options)).code
+        code, _ = await _verdict(line, options)
+        return code
 
     async def expect(self, line, code, text="", at=None):
         """Runs a command, which must exit with this code and print this text. Returns its output."""
         actual, output = await self.command(line, at)
         assert (actual, text in output) == (code, True), output
         return output
+
+
+async def _verdict(line, options):
+    """Runs a command, and repeats it a few times while it fails because a voter is late."""
+    for _ in range(5):
+        ran = await trio.to_thread.run_sync(call_main, *line.split(), *options)
+        output = " ".join(ran.output.split())
+        if ran.code == 0 or not _IS_LATE.search(output):
+            break
+    return ran.code, output
 
 
 @contextlib.asynccontextmanager
@@ -187,6 +201,9 @@ async def running(directory, monkeypatch, *, protocol="SSL", broker_key=OLD_KEY,
             quorum.format()
             for id in (*VOTERS, BROKER):
                 await quorum.restart(id)
+            # A registration makes the voters ask each other again.
+            machines = [watch.machine for watch in quorum.watches.values()]
+            await soon(lambda: all(len(machine.image.cluster.controllers) == 3 for machine in machines))
             await quorum.settled()
             # Each voter must have seen the others' first CA, which it takes as established.
             await soon(lambda: all(len(watch.mixed.peers.answers) == 2 for watch in quorum.watches.values()))

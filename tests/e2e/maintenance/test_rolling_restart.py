@@ -206,6 +206,7 @@ _PASSWORDS = "listener.name.brokers.plain.sasl.jaas.config"
 _WRONG_PASSWORD = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_broker="typo";'
 
 
+@pytest.mark.full
 async def test_the_drill_tries_each_voter_and_finds_a_password_that_health_cannot_see(tmp_path):
     layout = Layout(controller_kind=Kind.QUORATE, controller_settings={"broker.session.timeout.ms": "12000"})
     async with BrokersWithCredentials(tmp_path, layout) as cluster:
@@ -225,6 +226,7 @@ async def test_the_drill_tries_each_voter_and_finds_a_password_that_health_canno
         assert "Controller 2 does not serve all brokers" in (await operator.run_drill()).checked(1).out
 
 
+@pytest.mark.full
 async def test_the_status_at_a_broker_that_cannot_authenticate_blames_that_broker(tmp_path):
     async with BrokersWithCredentials(
         tmp_path, Layout(controller_kind=Kind.QUORATE, controllers=1)

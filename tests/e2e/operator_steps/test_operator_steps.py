@@ -67,7 +67,9 @@ def run_steps(steps, directory, bug=None):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", BUGS)
+@pytest.mark.parametrize(
+    "bug", [bug if bug == "no-fallback" else pytest.param(bug, marks=pytest.mark.full) for bug in BUGS]
+)
 def test_the_checks_fail_with_a_planted_bug_and_pass_without_it(bug, tmp_path):
     planted = run_steps(_MISTAKES[bug], tmp_path / "planted", bug)
     assert planted.rule == (NO_EXIT if bug == "old-damage-is-fatal" else CRASH_IS_HARMLESS), planted.failure
@@ -88,7 +90,7 @@ def test_the_leader_may_stop_only_when_the_brokers_lists_lead_to_a_voter_again(t
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("role", [Role.LEADER, Role.FIRST_FOLLOWER])
+@pytest.mark.parametrize("role", [Role.LEADER, pytest.param(Role.FIRST_FOLLOWER, marks=pytest.mark.full)])
 def test_a_controller_that_has_refused_its_files_may_stop_only_when_they_fit_again(role, tmp_path):
     mistake = (Reload(role, Edit(issuer="B")), Restart(role, manner=Manner.OBEYS))
     repair = (Reload(role, Edit(issuer="A")), Restart(role, manner=Manner.OBEYS))
