@@ -20,7 +20,7 @@ from quorate.metadata.acls.permissions import Acl, Pattern, Resource
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.procedures.undo.acl_order import AclStep
-from quorate.procedures.undo.exclusions import Exclusion
+from quorate.procedures.undo.exclusions import exclusion
 from quorate.procedures.undo.plan import NodeSettings, Plan, Step, plan_restore
 from quorate.procedures.undo.selection import Selection, SingleChange
 
@@ -32,6 +32,7 @@ _MAX_NAME_CHARACTERS: Final = 4_000
 _MAX_VISITED: Final = 100_000
 """After its plans have visited this many ACLs, topics and steps, a response leaves further commands unchecked."""
 _UNCHECKED: Final = "The page has not checked this command. With --dry-run, it shows what it would leave out."
+_LEAVES_OUT: Final = "This leaves out"
 _NO_COMMAND: Final = "There is no undo command for"
 _GOES_BACK: Final = "This goes back to the first moment, so it also undoes changes after the second."
 _UNPRINTABLE: Final = "The page cannot print a command for this name. Use `quorate history restore --change`."
@@ -70,9 +71,7 @@ class RestoreCommands:
     def _undo(self, change: Change, before: int, after: int) -> tuple[str | None, list[str]]:
         """Returns the command or the reason why there is none, and a note for all that it does not bring back."""
         if change.kind == "config" and change.key[0] not in (TOPIC, BROKER):
-            old, new = (_values(self._steps[index].state.image, change) for index in (before, after))
-            keys = sorted(key for key in {*old, *new} if old.get(key) != new.get(key))
-            return None, [f"{_NO_COMMAND} {_listed(keys)}: {Exclusion.OTHER_RESOURCE}."]
+            return None, self._excluded_notes(_NO_COMMAND, change, before, after)
         if (selected := _selected(change)) is None:
             return None, [_UNPRINTABLE]
         options, selection = selected
@@ -92,12 +91,25 @@ class RestoreCommands:
         if not is_single and (why := self._why_no_earlier_state(change, before)):
             return None, [f"No one command undoes these changes: {why}. The history has a command for each."]
         if self._visited > _MAX_VISITED:
-            return command, [_UNCHECKED] if is_single else [_GOES_BACK, _UNCHECKED]
+            excluded = self._excluded_notes(_LEAVES_OUT, change, before, after)
+            return command, [*[_GOES_BACK] * (not is_single), *excluded, _UNCHECKED]
         if is_single:
             plan = self._plan(change, self._before_batch(last), selection, self._single(last))
         else:
             plan = self._plan(change, self._after_batch(before), selection, None)
         return command if plan.steps else None, [*self._notes(plan, is_single=is_single)]
+
+    def _excluded_notes(self, what: str, change: Change, before: int, after: int) -> list[str]:
+        """Names the keys of a change that no restore brings back. That needs no plan."""
+        if change.kind != "config":
+            return []
+        old, new = (_values(self._steps[index].state.image, change) for index in (before, after))
+        keys_by_reason: defaultdict[str, list[str]] = defaultdict(list)
+        for key in sorted({*old, *new}):
+            why = exclusion(self._current, change.key, key, old.get(key))
+            if why and old.get(key) != new.get(key):
+                keys_by_reason[why].append(key)
+        return [f"{what} {_listed(keys)}: {why}." for why, keys in keys_by_reason.items()]
 
     def _after_batch(self, index: int) -> MetadataImage:
         return self._steps[self._window.index_at(str(self._steps[index].batch_last))].state.image
@@ -175,7 +187,7 @@ def _left_out_notes(plan: Plan) -> Iterator[str]:
     for step, why in plan.left_out:
         steps_by_reason[why].append(step)
     groups = [*steps_by_reason.items()]
-    what = "This leaves out" if plan.steps else _NO_COMMAND
+    what = _LEAVES_OUT if plan.steps else _NO_COMMAND
     for why, steps in groups[:_MAX_REASONS]:
         yield f"{what} {_names(steps)}: {shortened(why)}."
     if others := [step for _, steps in groups[_MAX_REASONS:] for step in steps]:

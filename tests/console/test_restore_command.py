@@ -220,6 +220,16 @@ def test_a_response_says_which_commands_it_has_not_checked(log, monkeypatch):
     assert [step["changes"][0]["restore_notes"] for step in steps] == [[], [restore_command._UNCHECKED]]
 
 
+def test_an_unchecked_command_still_names_the_keys_that_no_restore_changes(log, monkeypatch):
+    monkeypatch.setattr(restore_command, "_MAX_VISITED", -1)
+    log.write(config("", "log.roll.ms", "5", BROKER), config("", "num.io.threads", "5", BROKER))
+
+    assert shown(log)[1] == [
+        f"This leaves out num.io.threads: {Exclusion.NOT_A_DEFAULT}.",
+        restore_command._UNCHECKED,
+    ]
+
+
 @pytest.mark.parametrize(
     "change",
     [

@@ -129,18 +129,17 @@ class Report:
         return set(self.plan.deleted_topics)
 
     def outlook(self, remaining: Sequence[Difference]) -> list[str]:
-        """Lists what would differ after the plan. For a narrow selection, it does not repeat the plan's reasons."""
-        if not self.selection.everything:
-            named = {item for step, _ in self.plan.left_out for item in items_of(step)}
-            remaining = [
-                part
-                for part in remaining
-                if not (part.entry.kind == "topic" and part.entry.key in self._deleted_topics)
-                and (part.repair.command or named.isdisjoint(part.items))
-            ]
-        return (
-            ["After this plan, these would still differ:", *_remaining_lines(remaining)] if remaining else []
-        )
+        """Lists what would differ after the plan, without what only repeats the plan."""
+        named = {item for step, _ in self.plan.left_out for item in items_of(step)}
+
+        def is_news(part: Difference) -> bool:
+            if part.entry.kind == "topic":
+                return part.entry.key not in self._deleted_topics
+            is_urgent = part.danger is Danger.DISCARDS_MESSAGES
+            return is_urgent or bool(part.repair.command) or named.isdisjoint(part.items)
+
+        lines = [*_remaining_lines([*filter(is_news, remaining)])]
+        return ["After this plan, these would still differ:", *lines] if lines else []
 
     @property
     def _before(self) -> MetadataImage:
