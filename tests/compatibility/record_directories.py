@@ -36,7 +36,7 @@ _WRITES: Final = (
     "configs alter --client-metrics all --add-config interval.ms=60000",
     "configs alter --topic payments --add-config cleanup.policy=[compact,delete]",
     "quotas alter --user alice --add-config producer_byte_rate=1024",
-    "users alter --user alice --add-config SCRAM-SHA-512=[password=secret]",
+    "users create --user alice --add-config SCRAM-SHA-512=[password=secret]",
 )
 _READS: Final = (
     "topics list",

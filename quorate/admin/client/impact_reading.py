@@ -150,8 +150,6 @@ async def password_change_impact(
                 targets.append(f"delete {item}")
             else:
                 missing.append(ItemError(item=item, code=ErrorCode.resource_not_found, message=None))
-        if added and not present:
-            warnings.append(f"user {result.user} does not exist yet, so this creates it")
         if present.intersection(added):
             warnings += [
                 f"user {result.user} keeps the old password for {SCRAM_MECHANISMS[mechanism]}"

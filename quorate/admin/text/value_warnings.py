@@ -2,6 +2,8 @@
 or host that matches no client, or a config value with leftover quotation marks (pure).
 
 Each function yields sentences that say how the value was read, and what to write if something else was intended.
+A write with such a name or key has no effect, so commands refuse it (`quorate/cli/terminal/mistakes.py`). A write with
+such a value does have an effect, so it gets only a warning.
 """
 
 import re
@@ -18,6 +20,14 @@ from quorate.metadata.acls.permissions import (
     Operation,
     Pattern,
     Resource,
+)
+from quorate.metadata.configs.keys import (
+    BROKER_KEYS,
+    BROKER_KEYS_3_9,
+    GROUP_KEYS,
+    TOPIC_KEYS,
+    base_name,
+    suggest_key,
 )
 from quorate.metadata.configs.placeholders import has_placeholder
 
@@ -123,17 +133,30 @@ def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
 
 def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
     """Warns about `User:bob` instead of `bob`, and `*` or `<default>` instead of the option for the default entity."""
-    if name.lower().startswith(_USER.lower()):
+    if defaults and name in (WILDCARD, WILDCARD_PRINCIPAL, "<default>"):
+        yield f"'{name}' is a literal name. For the default quota, use {option}-defaults"
+    elif name.lower().startswith(_USER.lower()):
         user = in_quotes(name[len(_USER) :].strip())
         yield f"'{name}' is taken as the user's name, including the type. Use {option} {user}"
-    elif defaults and name in ("*", "<default>"):
-        yield f"'{name}' is a literal name. For the default quota, use {option}-defaults"
     elif name.endswith("*"):
         yield f"'{name}' is a literal name: patterns are not supported here"
     elif option == "--user" and "," in name and "=" not in name:
         yield f"'{name}' is read as one name. For several, use {_repeated(option, name.split(','))}"
     else:
         yield from _for_stray_characters(option, name)
+
+
+def for_broker_key(name: str) -> Iterable[str]:
+    """Warns about a misspelt key, and one of topics or groups. Any other unknown key may belong to a plug-in."""
+    base = base_name(name)
+    if base in BROKER_KEYS or base in BROKER_KEYS_3_9:
+        return
+    if suggested := suggest_key(BROKER_KEYS, base):
+        yield f"{name} is not a broker config. Did you mean {name.removesuffix(base)}{suggested.name}?"
+    elif name in TOPIC_KEYS:
+        yield f"{name} is not a broker config. Set it for each topic, with --topic"
+    elif name in GROUP_KEYS:
+        yield f"{name} is not a broker config. Set it for each group, with --group"
 
 
 def for_value(key: str, value: str) -> Iterable[str]:

@@ -23,6 +23,7 @@ from quorate.cli.terminal import completion
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.impact import show_impact
 from quorate.cli.terminal.make_command import OptionGroup
+from quorate.cli.terminal.mistakes import AsTypedOption, refuse_mistakes
 from quorate.cli.terminal.options import ValidateOnly, command_group
 from quorate.cli.terminal.topic_names import literal_names
 from quorate.metadata.command_errors import WrongUsage
@@ -315,9 +316,14 @@ async def alter_configs(
     subtract_config: Annotated[
         list[str] | None, typer.Option(metavar="KEY=VALUE,…", help="Remove from a list value.")
     ] = None,
+    as_typed: AsTypedOption = False,
     validate_only: ValidateOnly = False,
 ) -> None:
-    """Alters configs, and says whether each entity has changed. Other keys keep their values."""
+    """Alters configs, and says whether each entity has changed. Other keys keep their values.
+
+    Refuses a broker key that is unknown and seems to be a mistake, such as retention.ms for log.retention.ms. If a
+    plug-in reads such a key, add --as-typed.
+    """
     entities = _entities(named)
     if any(entity.name == _ALL for entity in entities):
         raise WrongUsage("No entity given.", remedy="add --entity-name, or for brokers --entity-default")
@@ -329,6 +335,13 @@ async def alter_configs(
         *_deletions(delete_config),
     )
     _check_changes(changes)
+    if any(entity.type is ResourceType.BROKER for entity in entities):
+        written = (change.name for change in changes if change.config_operation != AlterOperation.DELETE)
+        refuse_mistakes(
+            "No config was altered, because brokers would probably ignore a key.",
+            (mistake for name in written for mistake in value_warnings.for_broker_key(name)),
+            as_typed=as_typed,
+        )
     session.printer.warn(
         warning for change in changes for warning in value_warnings.for_value(change.name, change.value or "")
     )

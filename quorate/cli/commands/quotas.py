@@ -13,6 +13,7 @@ from quorate.admin.text.quota_text import entity_document, entity_text, quota_te
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.mistakes import AsTypedOption, refuse_mistakes
 from quorate.cli.terminal.options import ValidateOnly, command_group
 from quorate.cli.terminal.quota_options import CLIENT, USER, EntityOptions, Parts, entities_of
 from quorate.metadata.command_errors import WrongUsage
@@ -67,7 +68,7 @@ async def _show(session: CommandSession, named: Sequence[Parts]) -> None:
         entries.update((_parts(entry.entity), entry) for entry in response.entries or ())
     shown = sorted(entries.items(), key=repr)
     if not shown:
-        session.printer.warn(_warnings(named))
+        session.printer.warn(_mistakes(named))
     session.printer.show(
         {"quotas": [_described(parts, entry) for parts, entry in shown]},
         Table(("ENTITY", "QUOTA", "VALUE"), list(_rows(shown))),
@@ -115,6 +116,7 @@ async def alter_quotas(
     delete_config: Annotated[
         list[str] | None, typer.Option(metavar="QUOTA,…", help="Remove values; the defaults apply again.")
     ] = None,
+    as_typed: AsTypedOption = False,
     validate_only: ValidateOnly = False,
 ) -> None:
     """Alters quotas, and says whether each entity has changed. Other quotas keep their values."""
@@ -126,8 +128,9 @@ async def alter_quotas(
         )
     ops = (*_set("--add-config", add_config), *_removed(delete_config))
     _check_ops(ops)
-    if add_config:
-        session.printer.warn(_warnings(entities))
+    if not all(op.remove for op in ops):
+        what = "No quota was altered, because one would probably limit nobody."
+        refuse_mistakes(what, _mistakes(entities), as_typed=as_typed)
     earlier = await _earlier_quotas(session, entities)
     response = await session.write(
         AlterClientQuotasRequest(
@@ -167,7 +170,7 @@ async def _earlier_quotas(
     return quotas
 
 
-def _warnings(entities: Sequence[Parts]) -> Iterable[str]:
+def _mistakes(entities: Sequence[Parts]) -> Iterable[str]:
     options = {USER: "--user", CLIENT: "--client"}
     for kind, name in (part for parts in entities for part in parts):
         if kind in options and name is not None:

@@ -17,6 +17,7 @@ from quorate.admin.text.value_warnings import for_principal
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.impact import DryRunOption, show_impact
+from quorate.cli.terminal.mistakes import AsTypedOption, refuse_mistakes
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.protocol.tokens import (
@@ -57,14 +58,17 @@ async def create_token(
         int,
         typer.Option(metavar="MS", help="Maximum lifetime; -1: the cluster's maximum."),
     ] = -1,
+    as_typed: AsTypedOption = False,
 ) -> None:
     """Creates a delegation token and prints its HMAC (its password)."""
     kind, name = (None, None) if owner_principal is None else principal("--owner-principal", owner_principal)
     renewers = [principal("--renewer-principal", text) for text in renewer_principal or ()]
-    if owner_principal is not None:
-        session.printer.warn(for_principal("--owner-principal", trim(owner_principal)))
+    mistakes = [] if owner_principal is None else [*for_principal("--owner-principal", trim(owner_principal))]
     for text in renewer_principal or ():
-        session.printer.warn(for_principal("--renewer-principal", trim(text)))
+        mistakes += for_principal("--renewer-principal", trim(text))
+    refuse_mistakes(
+        "The token was not created, because a principal is probably mistaken.", mistakes, as_typed=as_typed
+    )
     response = await session.write(
         CreateDelegationTokenRequest(
             owner_principal_type=kind,

@@ -9,6 +9,8 @@ from typing import Annotated, Any
 import typer
 
 from quorate.admin.client import impact_reading
+from quorate.admin.client.earlier_values import reading_earlier_values
+from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.scram_files import FileFormat, read_credentials
@@ -20,9 +22,10 @@ from quorate.admin.text.scram_text import (
     user_credentials,
 )
 from quorate.admin.text.table import Table
-from quorate.admin.text.wording import plural
+from quorate.admin.text.wording import first_names, plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.impact import DryRunOption, show_impact
+from quorate.cli.terminal.mistakes import AsTypedOption, refuse_mistakes
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import ErrorCode
@@ -36,6 +39,7 @@ from quorate.metadata.protocol.credentials import (
     UserName,
 )
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
+lazy from quorate.procedures.health.lost_users import absent_users
 
 app = command_group("Manage SCRAM credentials.")
 
@@ -135,6 +139,7 @@ async def create_users(
     add_config: AddConfig = None,
     add_config_file: AddConfigFile = None,
     file_format: FileFormatOption = None,
+    as_typed: AsTypedOption = False,
 ) -> None:
     """Creates users. Prompts for the password if none is given.
 
@@ -142,7 +147,9 @@ async def create_users(
     """
     names = _required(user)
     from_file = read_credentials(add_config_file, file_format)
+    _refuse_mistaken_names(names, as_typed=as_typed)
     added = _added(password, add_config, from_file) or _every_mechanism(_prompt_for_password())
+    _check(added, ())
     response = await session.read(DescribeUserScramCredentialsRequest(users=None))
     check_response("No user was created.", response.error_code, response.error_message)
     present = [result.user for result in response.results if result.user in names]
@@ -150,7 +157,7 @@ async def create_users(
         raise Refused(
             "No user was created.",
             why=f"these users already exist: {', '.join(present)}",
-            remedy="to change a password, use `quorate users alter`",
+            remedy="to change a password, use `quorate users alter`; with --create, it also creates users",
         )
     await _alter(session, names, added, {}, verb="created")
 
@@ -167,24 +174,67 @@ async def alter_users(
     delete_config: Annotated[
         list[str] | None, typer.Option(metavar="MECHANISM,…", help="Remove the password for this mechanism.")
     ] = None,
+    create: Annotated[bool, typer.Option("--create", help="Create the users that do not exist.")] = False,
+    as_typed: AsTypedOption = False,
     dry_run: DryRunOption = False,
 ) -> None:
     """Sets and removes passwords. Prompts for a new password if no change is given.
 
-    Only salted hashes of the passwords are sent.
+    Refuses a user that does not exist, unless you add --create: with a misspelt name, the old password would stay
+    valid. Only salted hashes of the passwords are sent.
     """
     names = _required(user)
     from_file = read_credentials(add_config_file, file_format)
     added = _added(password, add_config, from_file)
     removed = [mechanism_number("--delete-config", name) for name in parsing.names(delete_config or ())]
-    if not added and not removed:
-        if not sys.stdin.isatty():
-            raise WrongUsage(
-                "No change given.",
-                remedy="add --password TEXT, --add-config-file FILE or --delete-config SCRAM-SHA-256",
-            )
+    _check(added, removed)
+    prompts = not added and not removed
+    if prompts and not sys.stdin.isatty():
+        raise WrongUsage(
+            "No change given.",
+            remedy="add --password TEXT, --add-config-file FILE or --delete-config SCRAM-SHA-256",
+        )
+    if added or prompts:
+        _refuse_mistaken_names(names, as_typed=as_typed)
+    if prompts:
         added = _every_mechanism(_prompt_for_password())
-    await _alter(session, names, added, dict.fromkeys(removed, names), verb="altered", dry_run=dry_run)
+    await _alter(
+        session,
+        names,
+        added,
+        dict.fromkeys(removed, names),
+        verb="altered",
+        must_exist=bool(added) and not create,
+        dry_run=dry_run,
+    )
+
+
+def _refuse_mistaken_names(names: Sequence[str], *, as_typed: bool) -> None:
+    refuse_mistakes(
+        "No password was set, because a name is probably not the user's.",
+        (mistake for name in names for mistake in value_warnings.for_user("--user", name)),
+        as_typed=as_typed,
+    )
+
+
+async def _require_users(session: CommandSession, names: Sequence[str]) -> None:
+    """Fails if a user does not exist. A principal may alter users without the permission to describe them."""
+    absent = None
+    async with reading_earlier_values(session) as reader:
+        absent = await absent_users(ClusterReader(reader), names)
+    if absent is None:
+        session.printer.warn(
+            [
+                "could not check whether each user exists; a misspelt name creates a new one. See `quorate users list`"
+            ]
+        )
+    elif absent:
+        raise Refused(
+            "No user was altered.",
+            why=f"these users do not exist: {first_names([repr(name) for name in absent])}",
+            remedy="check the names with `quorate users list`. To create a user, or to repair one that all brokers "
+            "have lost, add --create",
+        )
 
 
 @app.command("delete")
@@ -217,14 +267,14 @@ async def _alter(
     removed: Mapping[int, Sequence[str]],
     *,
     verb: str,
+    must_exist: bool = False,
     dry_run: bool = False,
 ) -> None:
     """Sets and removes passwords, and prints the results. `removed` has the users who lose each mechanism."""
-    _check(added, removed)
     requests = (*_deletions(removed), *_upsertions(names, added))
-    if added:
-        session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
-        session.printer.warn(warning for credential in added for warning in password_warnings(credential))
+    session.printer.warn(warning for credential in added for warning in password_warnings(credential))
+    if must_exist:
+        await _require_users(session, names)
     if verb != "created":
         read = partial(
             impact_reading.password_change_impact, session, names, [text.mechanism for text in added], removed

@@ -1,7 +1,7 @@
 """Finds the SCRAM users that a broker has lost. A bug in Kafka drops other users when it replays a user's deletion."""
 
 import contextlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -12,11 +12,13 @@ from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import first_names, node_names
 from quorate.cluster.node_client import call_node
+from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.protocol.credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
+    UserName,
 )
 from quorate.network.addresses import Address, parse_server
 from quorate.network.failures import Failure
@@ -94,6 +96,35 @@ async def check_users(
             if not isinstance(response, Failure) and response.error_code is not ErrorCode.none
         },
     )
+
+
+async def absent_users(reader: ClusterReader, names: Sequence[str]) -> list[str] | None:
+    """Returns those of these users that the cluster does not have, or None if this client cannot tell.
+
+    A broker that does not know a user may have lost it, or may lag. So the cluster's metadata decides or, without it,
+    the answers of at least two brokers.
+    """
+    request = DescribeUserScramCredentialsRequest(users=tuple(UserName(name=name) for name in names))
+    with contextlib.suppress(Refused):  # a Kafka controller does not describe users
+        known = _credentials(await reader.session.read(request))
+        if known is None:
+            return None
+        if not _without(names, known):
+            return []
+    quorum = None
+    with contextlib.suppress(ExplainedError):
+        quorum = await reader.quorum()
+    if (stored := await _stored_credentials(reader, quorum)) is not None:
+        return _without(names, stored)
+    responses = await reader.session.call_each(await reader.unfenced_addresses(), lambda _: request)
+    answers = [users for response in responses.values() if (users := _credentials(response)) is not None]
+    absent = _without(names, _Credentials().union(*answers))
+    return None if absent and len(answers) < 2 else absent
+
+
+def _without(names: Sequence[str], credentials: _Credentials) -> list[str]:
+    users = {user for user, _ in credentials}
+    return [name for name in names if name not in users]
 
 
 async def _missing(

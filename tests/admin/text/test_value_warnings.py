@@ -139,3 +139,22 @@ def _check(found, suggestion):
     else:
         (text,) = texts
         assert suggestion in text
+
+
+@pytest.mark.parametrize(
+    ("key", "suggestion"),
+    [
+        ("retention.ms", "Did you mean log.retention.ms?"),
+        ("listener.name.ext.ssl.keystore.locaton", "Did you mean listener.name.ext.ssl.keystore.location?"),
+        ("remote.storage.enable", "with --topic"),
+        ("consumer.session.timeout.ms", "with --group"),
+        ("log.retention.ms", None),
+        ("min.insync.replicas", None),
+        ("log.message.format.version", None),  # of Kafka 3.9
+        ("listener.name.ext.plain.sasl.jaas.config", None),
+        ("quorate.guard.min.insync.replicas", None),
+        ("plugin.password", None),
+    ],
+)
+def test_a_broker_key_is_doubted_only_if_another_was_probably_meant(key, suggestion):
+    _check(value_warnings.for_broker_key(key), suggestion)

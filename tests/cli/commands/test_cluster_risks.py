@@ -131,3 +131,24 @@ def test_a_rejected_user_is_lost_only_if_another_broker_accepts_the_same_setting
     session = SimpleNamespace(sides=sides, broker_security=sides.security_of(Side.BROKERS))
 
     assert accepts_broker_settings(session, [Address("b", port) for port in ports]) == is_evidence
+
+
+@pytest.mark.parametrize(
+    ("stored", "brokers", "absent"),
+    [
+        ({("a", 1)}, [_users()], []),
+        ({("b", 1)}, [_users()], ["a"]),
+        (None, [_users(), _users("a")], []),
+        (None, [_users(), _users()], ["a"]),
+        (None, [_users(), _SILENT], None),
+        (None, [_users()], None),
+    ],
+    ids=["lost by all", "not stored", "lost by one", "unknown to two", "other is silent", "only broker"],
+)
+async def test_one_broker_does_not_decide_that_a_user_is_absent(monkeypatch, stored, brokers, absent):
+    monkeypatch.setattr(lost_users, "_stored_credentials", AsyncMock(return_value=stored))
+    reader = AsyncMock()
+    reader.session.read.return_value = brokers[0]
+    reader.session.call_each.return_value = dict(enumerate(brokers))
+
+    assert await lost_users.absent_users(reader, ["a"]) == absent

@@ -162,7 +162,9 @@ def test_json_output_has_the_documented_members(command, run, cluster):
         *there,
     )
     run("quotas", "alter", "--user", "shapes", "--add-config", "producer_byte_rate=1000", *there)
-    run("users", "alter", "--user", "shapes", "--add-config", "SCRAM-SHA-256=[password=x]", *there)
+    run(
+        "users", "alter", "--create", "--user", "shapes", "--add-config", "SCRAM-SHA-256=[password=x]", *there
+    )
     example = fixed_members(members(json.loads(EXAMPLES[command])))
     for _ in range(_TRIES):  # a controller that does not have the topic yet shows less
         shown = fixed_members(members(json.loads(run(*_LINES[command].split(), *there).out)))

@@ -147,7 +147,7 @@ def test_a_login_that_may_not_describe_still_destroys(quorate):
 
 
 def test_a_password_change_warns_if_the_old_password_still_works(quorate, monkeypatch):
-    assert "carol does not exist" in quorate("users alter carol --password first-secret").err
+    quorate("users create carol --password first-secret")
     partly = quorate("users alter carol --add-config SCRAM-SHA-256=[password=second-secret]")
     assert partly.messages == "warning: user carol keeps the old password for SCRAM-SHA-512\n"
 

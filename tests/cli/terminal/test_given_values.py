@@ -176,9 +176,11 @@ def test_values_with_a_meaning_are_accepted(line):
         ("configs alter --topic a --add-config-file /dev/null", "/dev/null has no configs"),
         ("tokens create --renewer-principal User:a,User:b", "is read as one principal"),
         ("tokens create --owner-principal User:User:a", "--owner-principal 'User:a'"),
+        ("tokens create --owner-principal user:a", "or add --as-typed"),
+        ("tokens create --owner-principal user:a --as-typed", "warning: user:a matches no client"),
     ],
 )
-def test_a_value_without_effect_gets_a_warning_before_any_request(line, warning):
+def test_a_value_without_effect_is_named_before_any_request(line, warning):
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{refusing.getsockname()[1]}"

@@ -61,7 +61,7 @@ LIVE: Final = (
     Row("acls list", "User:{name} .* READ"),
     Row(f"acls remove {_ACL} --yes", "Removed 1 ACL"),
     Row("users create --user {name} --add-config SCRAM-SHA-256=[password=x]", "Created", needs_broker=True),
-    Row("users alter --user {name} --add-config SCRAM-SHA-512=[password=x]", "Altered"),
+    Row("users alter --create --user {name} --add-config SCRAM-SHA-512=[password=x]", "Altered"),
     Row("users list", "{name} +SCRAM-SHA-512", needs_broker=True),
     Row("users describe --user {name}", "SCRAM-SHA-256", needs_broker=True),
     Row("users delete --user {name}", "Deleted", needs_broker=True),

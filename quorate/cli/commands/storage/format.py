@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from quorate.admin.text import parsing
+from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.parsing import is_digits
 from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.cli.commands.storage.kafka_broker import show_formatted_broker
@@ -21,6 +21,7 @@ from quorate.cli.terminal.initial_voter_options import (
     warn_about_voters,
 )
 from quorate.cli.terminal.make_command import offline_command
+from quorate.cli.terminal.mistakes import AsTypedOption, refuse_mistakes
 from quorate.cli.terminal.node_files import load_either
 from quorate.cli.terminal.options import ConfigArgument
 from quorate.cli.terminal.output import Printer, warn
@@ -128,6 +129,7 @@ def format_storage(
     release_version: ReleaseOption = None,
     feature: FeatureOption = None,
     add_scram: AddScramOption = None,
+    as_typed: AsTypedOption = False,
     ignore_formatted: IgnoreFormattedOption = False,
     kafka_broker: KafkaBrokerOption = False,
 ) -> None:
@@ -154,6 +156,7 @@ def format_storage(
     node = load_either(config)
     _check_same_cluster(node, cluster_id)
     metadata_version, others = _features(node, release_version, feature)
+    credentials = _credentials(add_scram, as_typed=as_typed)
     plan = FormatPlan(
         directory=node.metadata_log_dir,
         cluster_id=cluster_id,
@@ -163,7 +166,7 @@ def format_storage(
         quorum=_quorum(node, standalone, initial_controllers, no_initial_controllers),
         endpoint=controller_endpoint(node),
         initial=initial_voters(initial_controllers),
-        first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram)),
+        first_records=(*format_records(metadata_version, dict(others)), *credentials),
         ignore_formatted=ignore_formatted,
         static_voters=_static_voters(node),
         may_create_quorum=not no_initial_controllers and _may_be_new_cluster(node),
@@ -380,7 +383,7 @@ def _features(
     return metadata_version, [(name, level) for name, level in wanted_levels.items() if name != KRAFT_VERSION]
 
 
-def _credentials(texts: list[str] | None) -> list[UserScramCredentialRecord]:
+def _credentials(texts: list[str] | None, *, as_typed: bool) -> list[UserScramCredentialRecord]:
     """The initial SCRAM credentials. Brokers may be formatted with the same command line; they ignore these."""
     records: dict[tuple[str, int], UserScramCredentialRecord] = {}
     for text in texts or ():
@@ -398,6 +401,11 @@ def _credentials(texts: list[str] | None) -> list[UserScramCredentialRecord]:
             salted_password=salted,
             iterations=credential.iterations,
         )
+    refuse_mistakes(
+        "Nothing was formatted, because a name in --add-scram is probably not the user's.",
+        (mistake for name, _ in records for mistake in value_warnings.for_user("the name", name)),
+        as_typed=as_typed,
+    )
     return list(records.values())
 
 

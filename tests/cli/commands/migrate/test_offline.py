@@ -409,7 +409,7 @@ def test_verify_reads_the_settings_of_a_running_cluster(run, cluster, tmp_path):
     there = f"--bootstrap {cluster['bootstrap']}"
     run(f"acls add --topic moved --allow-principal User:moved --operation Read {there}")
     run(f"quotas alter --user moved --add-config producer_byte_rate=1024 {there}")
-    run(f"users alter --user moved --add-config SCRAM-SHA-256=[iterations=4096,password=x] {there}")
+    run(f"users create --user moved --add-config SCRAM-SHA-256=[iterations=4096,password=x] {there}")
     manifest = attrs.evolve(
         converting().manifest,
         brokers=(BrokerPlan(id=101, host="", server_properties="", directories=()),),

@@ -163,6 +163,18 @@ def test_a_password_is_stored_as_typed(run, config, tmp_path, password):
     assert stored.stored_key == scram_credential(SCRAM_SHA_256, password, stored.salt, 4096).stored_key
 
 
+def test_a_principal_as_a_users_name_is_stored_only_as_typed(run, config, tmp_path):
+    words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone"]
+    words += ["-S", "SCRAM-SHA-256=[name=User:al,password=hush]"]
+
+    refused = run(*words)
+
+    assert (refused.code, "Use the name 'al'" in refused.err) == (2, True)
+    assert not (tmp_path / "data").exists()
+    assert run(*words, "--as-typed").code == 0
+    assert _records(tmp_path / "data")[-1].name == "User:al"
+
+
 def test_an_initial_controller_with_another_host_name_is_accepted_with_a_warning(run, config, tmp_path):
     words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--ignore-formatted"]
     words += ["--initial-controllers", f"1@controller-1:9093:{_CLUSTER},"]
