@@ -43,7 +43,8 @@ async def add_old_brokers(session: Session, survey: Survey) -> None:
     survey.old_brokers = {*too_old}
     stopped = _stopped_before_registering(survey) - survey.old_brokers
     if stopped:
-        stopped -= await read_observations(session, survey.quorum, UNREGISTERED_BROKERS) or set()
+        unregistered = await read_observations(session, survey.quorum, UNREGISTERED_BROKERS)
+        stopped.difference_update(unregistered or ())
     if survey.diagnosis.probes and not survey.old_brokers and not stopped:
         return
     responses = await session.call_each(
