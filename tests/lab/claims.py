@@ -223,6 +223,9 @@ _QUORUMS = {
         p.badges("writer") == {f"W = {n}"} and _result(p).startswith(how)
     ),
     "The reader cannot reach #": lambda p, n: len(p.cut) - 1 < n and _result(p) == "failed",
+    r'The reader needs only #, and gets "(\w+)".* the write has failed': lambda p, n, value: (
+        p.badges("reader") == {f"R = {n}"} and _result(p).startswith(value) and p.rows[-2][-1] == "failed"
+    ),
     r'The reader needs only #. It gets "(\w+)"': lambda p, n, value: (
         p.badges("reader") == {f"R = {n}"} and _result(p).startswith(value)
     ),
