@@ -13,7 +13,7 @@ from quorate.admin.client.session import Session
 from quorate.admin.text.wording import first_names, node_names
 from quorate.cluster.node_client import call_node
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.protocol.credentials import (
     DescribeUserScramCredentialsRequest,
@@ -105,7 +105,7 @@ async def absent_users(reader: ClusterReader, names: Sequence[str]) -> list[str]
     the answers of at least two brokers.
     """
     request = DescribeUserScramCredentialsRequest(users=tuple(UserName(name=name) for name in names))
-    with contextlib.suppress(Refused):  # a Kafka controller does not describe users
+    with contextlib.suppress(Refused, RequestRejected):  # a Kafka controller does not describe users
         known = _credentials(await reader.session.read(request))
         if known is None:
             return None

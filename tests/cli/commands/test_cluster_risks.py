@@ -15,7 +15,7 @@ from quorate.admin.client.reader import ClusterReader
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.local.cluster_files import ClusterSpec
 from quorate.metadata.configs.codes import ConfigSource
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.credentials import (
     CredentialInfo,
@@ -152,3 +152,11 @@ async def test_one_broker_does_not_decide_that_a_user_is_absent(monkeypatch, sto
     reader.session.call_each.return_value = dict(enumerate(brokers))
 
     assert await lost_users.absent_users(reader, ["a"]) == absent
+
+
+async def test_the_log_decides_at_a_kafka_controller_which_describes_no_users(monkeypatch):
+    monkeypatch.setattr(lost_users, "_stored_credentials", AsyncMock(return_value={("a", 1)}))
+    reader = AsyncMock()
+    reader.session.read.side_effect = RequestRejected(ErrorCode.unsupported_version, "only brokers serve it")
+
+    assert await lost_users.absent_users(reader, ["a", "b"]) == ["b"]

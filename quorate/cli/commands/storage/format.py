@@ -156,7 +156,6 @@ def format_storage(
     node = load_either(config)
     _check_same_cluster(node, cluster_id)
     metadata_version, others = _features(node, release_version, feature)
-    credentials = _credentials(add_scram, as_typed=as_typed)
     plan = FormatPlan(
         directory=node.metadata_log_dir,
         cluster_id=cluster_id,
@@ -166,7 +165,7 @@ def format_storage(
         quorum=_quorum(node, standalone, initial_controllers, no_initial_controllers),
         endpoint=controller_endpoint(node),
         initial=initial_voters(initial_controllers),
-        first_records=(*format_records(metadata_version, dict(others)), *credentials),
+        first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram, as_typed)),
         ignore_formatted=ignore_formatted,
         static_voters=_static_voters(node),
         may_create_quorum=not no_initial_controllers and _may_be_new_cluster(node),
@@ -383,7 +382,7 @@ def _features(
     return metadata_version, [(name, level) for name, level in wanted_levels.items() if name != KRAFT_VERSION]
 
 
-def _credentials(texts: list[str] | None, *, as_typed: bool) -> list[UserScramCredentialRecord]:
+def _credentials(texts: list[str] | None, as_typed: bool) -> list[UserScramCredentialRecord]:
     """The initial SCRAM credentials. Brokers may be formatted with the same command line; they ignore these."""
     records: dict[tuple[str, int], UserScramCredentialRecord] = {}
     for text in texts or ():
