@@ -354,10 +354,11 @@ async def _check_near_allows(
     if not missed:
         return
     wider = dict.fromkeys(convert_acl(near_acls.widened(each), DeleteAclsFilter) for each in missed)
-    stored = None
+    stored, is_read = list[Acl](), False
     async with reading_earlier_values(session) as reader:
         stored = await _describe_acls(reader, wider, latest=True)
-    if stored is None:
+        is_read = True
+    if not is_read:
         session.printer.warn(["could not check whether a similar ACL still allows this access"])
         return
     # A broker that lags behind the controller may still list what a filter has removed.
