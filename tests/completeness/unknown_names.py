@@ -121,6 +121,7 @@ FAILS: Final = {
     "topics list --profile absent": "no profile named absent",
     "users alter --delete-config SCRAM-SHA-256 --user absent": "absent",
     "users alter --user future --delete-config absent": "absent",
+    "users alter --password secret --user absent": "--create",
     "users delete --user absent": "RESOURCE_NOT_FOUND",
     "users describe --user absent": "RESOURCE_NOT_FOUND",
     "zookeeper get --zookeeper {zookeeper} /absent": "/absent",
