@@ -152,6 +152,14 @@ def _check_known(
         )
 
 
+def _rejected_steps(plan: Plan, results: list[Any]) -> list[ItemError]:
+    return [
+        ItemError(item=printable(step_title(step)), code=item.error_code, message=item.error_message)
+        for step, item in zip(plan.steps, results, strict=False)
+        if item.error_code is not ErrorCode.none
+    ]
+
+
 _Change = Annotated[
     int | None,
     typer.Option(
@@ -218,11 +226,7 @@ async def restore(
     remaining = report.remaining(None if dry_run else results)
     document = {} if printer.is_text else report.document(results, remaining)
     printer.show(document, *report.summary(results, remaining))
-    errors = [
-        ItemError(item=printable(step_title(step)), code=item.error_code, message=item.error_message)
-        for step, item in zip(plan.steps, results, strict=False)
-        if item.error_code is not ErrorCode.none
-    ]
+    errors = _rejected_steps(plan, results)
     check_items("accepted", errors, len(plan.steps), f"remove the cause, and {report.repetition}")
     if count := report.missed_count:
         raise Refused(f"The plan leaves out {plural(count, 'selected change')}, and gives the reasons.")
