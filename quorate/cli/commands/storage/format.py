@@ -172,13 +172,19 @@ def format_storage(
     )
     _check_initial_voter(printer, node, plan)
     formatted = format_directory(plan, random.SystemRandom())
-    if not formatted.already:
-        warn_about_voters(plan.initial, node)
-    elif no_initial_controllers and formatted.meta.may_create_quorum:
-        printer.warn([_MAY_STILL_CREATE])
+    _warn_of_quorum(printer, node, plan, formatted, only_joins=no_initial_controllers)
     _warn_of_other_release(printer, node, formatted)
     text = _formatted_text(node, plan, {METADATA_VERSION: metadata_version, **dict(others)}, formatted)
     printer.show(_document(node, plan, formatted, metadata_version), text)
+
+
+def _warn_of_quorum(
+    printer: Printer, node: NodeConfig, plan: FormatPlan, formatted: Formatted, *, only_joins: bool
+) -> None:
+    if not formatted.already:
+        warn_about_voters(plan.initial, node)
+    elif only_joins and formatted.meta.may_create_quorum:
+        printer.warn([_MAY_STILL_CREATE])
 
 
 def _warn_of_other_release(printer: Printer, node: NodeConfig, formatted: Formatted) -> None:
