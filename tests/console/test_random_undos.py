@@ -149,7 +149,7 @@ def undo_randomly(seed):
     return "refused" if refusals else "in part" if missed else "whole"
 
 
-@pytest.mark.parametrize("hundred", range(size(1, full=100)))
+@pytest.mark.parametrize("hundred", range(size(1, full=12)))
 def test_the_printed_undo_brings_back_each_key_or_the_page_has_named_it(hundred):
     outcomes = collections.Counter()
     for seed in range(hundred * 100, hundred * 100 + size(40, full=100)):

@@ -100,6 +100,16 @@ def check_topics(earlier, before, after, selection, left_out):
         assert (result, topic in left_out) == (now if stays else then, stays)
 
 
+def check_no_new_access(earlier, before, batches):
+    """An interruption can leave the state after any record."""
+    permitted, image = access(earlier) | access(before), before
+    for record in (record for batch in batches for record in batch.records()):
+        delta = MetadataDelta(image)
+        delta.replay_all([record])
+        image, previous = delta.apply(image.provenance), image
+        assert image.acls == previous.acls or not access(image) - permitted, "new access"
+
+
 def restore_randomly(seed):
     rng = random.Random(seed)
     resources = rng.sample(RESOURCES, rng.randint(2, 4))
@@ -129,14 +139,7 @@ def restore_randomly(seed):
     assert all(item.error_code is ErrorCode.none for item in cluster.run(repeated.steps))
     after = cluster.image
     assert cluster.plan(earlier, selection, brokers).steps == []
-
-    # An interruption can leave the state after any record.
-    permitted, image = access(earlier) | access(before), before
-    for record in (record for batch in cluster.node.log[first_batch:] for record in batch.records()):
-        delta = MetadataDelta(image)
-        delta.replay_all([record])
-        image, previous = delta.apply(image.provenance), image
-        assert image.acls == previous.acls or not access(image) - permitted, "new access"
+    check_no_new_access(earlier, before, cluster.node.log[first_batch:])
 
     left_out = [
         step for step, _ in plan.left_out if isinstance(step, AclStep) or {*step.changes} != {THROTTLE}
