@@ -3,7 +3,7 @@ so that it gets no new replicas (KIP-1066).
 """
 
 import posixpath
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -30,6 +30,7 @@ from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE, METADA
 from quorate.network.addresses import Address
 from quorate.network.connection import Failure
 from quorate.procedures.replicas.throttle import configs_request
+from quorate.procedures.replicas.volumes import LogDir, Space, combined_space, reported_space
 
 CORDON: Final = "cordoned.log.dirs"
 _LOG_DIRS: Final = ("log.dirs", "log.dir")
@@ -39,6 +40,8 @@ _LOG_DIRS: Final = ("log.dirs", "log.dir")
 class Disks:
     """The log directories of one broker."""
 
+    directories: Sequence[LogDir] = ()
+    """All of them, by path. There are none if the broker did not answer."""
     sizes: Mapping[TopicPartition, int] = attrs.field(factory=dict)
     """The size of each replica, including those of topics that the principal may not describe."""
     contents: Mapping[str, Collection[TopicPartition]] = attrs.field(factory=dict)
@@ -55,6 +58,11 @@ class Disks:
     @property
     def has_answered(self) -> bool:
         return self.is_cordoned is not None
+
+    @property
+    def space(self) -> Space | None:
+        """The sum of the broker's online volumes, whose `fill` is the broker's, or None if it is unknown."""
+        return combined_space(self.directories)
 
 
 async def read_disks(
@@ -90,6 +98,22 @@ async def read_cordons(session: Session, addresses: Mapping[int, Address]) -> di
     if not addresses or not await has_cordons(session):
         return {}
     disks = await read_disks(session, addresses, with_replicas=False)
+    return await _with_configured_cordons(session, addresses, disks)
+
+
+async def read_volumes(
+    session: Session, addresses: Mapping[int, Address], *, with_replicas: bool = False
+) -> dict[int, Disks]:
+    """Reads these brokers' log directories, with their space and all cordons, whatever the metadata.version."""
+    disks = await read_disks(session, addresses, with_replicas=with_replicas)
+    if not disks or not await has_cordons(session):
+        return disks
+    return await _with_configured_cordons(session, addresses, disks)
+
+
+async def _with_configured_cordons(
+    session: Session, addresses: Mapping[int, Address], disks: Mapping[int, Disks]
+) -> dict[int, Disks]:
     uncordoned = {id: addresses[id] for id in disks if disks[id].is_cordoned is False}
     may_ask = uncordoned and await may_describe_configs(session.read)
     responses = await session.call_each(
@@ -107,7 +131,11 @@ def _with_configured_cordon(disks: Disks, response: DescribeConfigsResponse | Fa
     cordoned = _paths(configs.get(CORDON))
     configured = _paths(next(filter(None, map(configs.get, _LOG_DIRS)), None))
     covers_all = any(paths and paths <= cordoned for paths in (configured, {*disks.contents}))
-    return attrs.evolve(disks, is_cordoned="*" in cordoned or covers_all)
+    directories = tuple(
+        attrs.evolve(log_dir, is_cordoned=True) if cordoned & {"*", log_dir.path} else log_dir
+        for log_dir in disks.directories
+    )
+    return attrs.evolve(disks, directories=directories, is_cordoned="*" in cordoned or covers_all)
 
 
 def _paths(text: str | None) -> set[str]:
@@ -159,11 +187,13 @@ def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
         return Disks(why_incomplete=response.error_code.name.upper())
     working = [log_dir for log_dir in response.results if log_dir.error_code is ErrorCode.none]
     return Disks(
+        directories=tuple(sorted(map(_log_dir, response.results), key=lambda log_dir: log_dir.path)),
         sizes={
             (topic.name, partition.partition_index): partition.partition_size
             for directory in working
             for topic in directory.topics
             for partition in topic.partitions
+            if not partition.is_future_key
         },
         contents={
             directory.log_dir: {
@@ -181,6 +211,16 @@ def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
             if log_dir.error_code is ErrorCode.kafka_storage_error
         ),
         why_incomplete=_why_incomplete(response.results),
+    )
+
+
+def _log_dir(result: DescribeLogDirsResult) -> LogDir:
+    is_working = result.error_code is ErrorCode.none
+    return LogDir(
+        path=result.log_dir,
+        space=reported_space(result.total_bytes, result.usable_bytes) if is_working else None,
+        is_offline=result.error_code is ErrorCode.kafka_storage_error,
+        is_cordoned=result.is_cordoned,
     )
 
 

@@ -2,7 +2,7 @@
 
 import pathlib
 from collections import deque
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -23,6 +23,7 @@ from quorate.procedures.replicas.run import Mover
 from quorate.procedures.replicas.state import open_state
 from quorate.procedures.replicas.view import Move
 from tests.controller.cluster_state import ClusterState, directory
+from tests.procedures.replicas.fake_volumes import Volume, describe_volumes
 from tests.procedures.replicas.partition_logs import PartitionLog, respond
 
 REPLICA_BYTES = 700
@@ -51,6 +52,10 @@ class LaggingCluster:
     """Kafka 3.9 does not."""
     copied_bytes: Callable[[], int] = lambda: REPLICA_BYTES
     """The size of a replica that is being added."""
+    sizes: dict[tuple[str, int], int] = attrs.Factory(dict)
+    """The size of each partition that does not have `REPLICA_BYTES`."""
+    volumes: dict[int, Sequence[Volume]] = attrs.Factory(dict)
+    """The brokers that report their space. It follows the replicas that they hold."""
     empty_directories: Collection[str] = ()
     reports: list[str] = attrs.Factory(list)
     requests: int = 0
@@ -229,31 +234,24 @@ class LaggingCluster:
             return respond(self.logs.get(broker), request)
         if not isinstance(request, log_dirs.DescribeLogDirsRequest):
             return await self.write(request)
-        held = tuple(
-            log_dirs.DescribeLogDirsTopic(
-                name=topic.name,
-                partitions=(
-                    log_dirs.DescribeLogDirsPartition(
-                        partition_index=index,
-                        partition_size=self.copied_bytes()
-                        if broker in partition.adding_replicas
-                        else REPLICA_BYTES,
-                        offset_lag=0,
-                    ),
-                ),
-            )
+        return self._log_dirs(broker, request)
+
+    def _log_dirs(self, broker: int, request: log_dirs.DescribeLogDirsRequest) -> Any:
+        sizes = {
+            (topic.name, index): self.copied_bytes()
+            if broker in partition.adding_replicas
+            else self.sizes.get((topic.name, index), REPLICA_BYTES)
             for topic in self.state.image.topics
             for index, partition in topic.partitions()
-            if broker in partition.replicas and request.topics is None
-        )
+            if broker in partition.replicas
+        }
         is_cordoned = self.state.broker(broker).is_fully_cordoned
-        found = log_dirs.DescribeLogDirsResult(log_dir="/data", topics=held, is_cordoned=is_cordoned)
-        return log_dirs.DescribeLogDirsResponse(
-            results=(
-                found,
-                *(log_dirs.DescribeLogDirsResult(log_dir=path) for path in self.empty_directories),
-            )
-        )
+        if broker in self.volumes:
+            return describe_volumes(self.volumes[broker], sizes, request, is_cordoned=is_cordoned)
+        listed = sizes if request.topics is None else {}
+        (found,) = describe_volumes([Volume()], listed, request, is_cordoned=is_cordoned).results
+        empty = (log_dirs.DescribeLogDirsResult(log_dir=path) for path in self.empty_directories)
+        return log_dirs.DescribeLogDirsResponse(results=(found, *empty))
 
     def _reassignments(self) -> Any:
         self._polls += 1
