@@ -17,13 +17,13 @@ from quorate.history.changes import Change, changes_between, topic_of
 from quorate.history.memory import unshared_bytes
 from quorate.history.state import Quorum, State, advance, first_state
 from quorate.history.subjects import Subject, names_token
-from quorate.history.times import Tick, TickKind, TimeFinder, Wording, follows_steadily, snapshot_tick
+from quorate.history.times import Tick, TickKind, TimeFinder, Wording, append_idle, snapshot_tick
 from quorate.metadata import records as r
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.errors import CannotReplay, record_type_of
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import Provenance
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.layout import INDEX, TOPIC_ID
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.replay import ReplayError
@@ -40,7 +40,7 @@ _Records = Sequence[tuple[int, r.AnyRecord | Run]]
 _STEP_BYTES: Final = 500
 """The size of a `Step` with its ticks, but without its state and its changes."""
 _MAX_EXTRA_TICKS: Final = 2_000
-"""A step has up to two ticks. This many more are kept for the jumps of the clock between steps."""
+"""A step has up to two ticks. This many more are kept for the jumps of the clock between and before the steps."""
 _MAX_TIME_MS: Final = 253_370_764_800_000
 """The year 9999, after which a time cannot be formatted."""
 _WORDING: Final = Wording(offset="offset", backup="`quorate console -d FILE`")
@@ -75,7 +75,7 @@ class Window:
     is_partial: bool = False
     """Whether earlier steps are still loading."""
     ticks: Sequence[Tick] = ()
-    """The times of the log, including those of batches that have changed nothing."""
+    """The times of the log, including those of dropped steps, and of batches that have changed nothing."""
     is_current: bool = True
     """Whether the log is that of a running cluster, which has not changed since its end."""
 
@@ -84,12 +84,15 @@ class Window:
         return min(next((step.time_ms for step in self.steps if step.time_ms > 0), 0), self.end_ms)
 
     def _index_at_time(self, time_ms: int) -> int:
-        """Returns the index of the step in effect at this time, or -1 for a time before all steps."""
+        """Returns the index of the step in effect at this time, or -1 if that may be before all steps."""
         steps = self.steps
-        finder = TimeFinder(time_ms, lambda tick: steps[_index_at_offset(steps, tick.offset)].state.image)
+
+        def image_after(tick: Tick) -> MetadataImage:
+            return steps[max(0, _index_at_offset(steps, tick.offset))].state.image
+
+        finder = TimeFinder(time_ms, image_after, first_offset=steps[0].batch_last)
         for tick in self.ticks:
-            is_retained = steps[0].batch_last <= tick.offset <= self.end_offset
-            if is_retained and not finder.take(tick):
+            if tick.offset > self.end_offset or not finder.take(tick):
                 break
         state = finder.state(_WORDING, is_current=self.is_current)
         return _index_at_offset(steps, state.tick.offset) if state else -1
@@ -249,25 +252,21 @@ class History:
         self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
 
     def _add_tick(self, tick: Tick) -> None:
-        """Notes the time of a batch. Idle batches share one tick for as long as the clock runs steadily."""
-        ticks = self._ticks
-        previous = ticks[-1] if ticks else None
-        is_idle = (
-            previous is not None
-            and previous.kind in (TickKind.BATCH, TickKind.IDLE)
-            and self._steps[-1].batch_last < tick.offset
-            and follows_steadily(previous.time_ms, tick.time_ms)
-        )
-        if not is_idle:
+        """Notes the time of a batch. While the clock runs steadily, idle batches and dropped steps share a tick."""
+        ticks, has_step = self._ticks, self._steps[-1].batch_last == tick.offset
+        if has_step:
             ticks.append(tick)
-        elif ticks[-1].kind is TickKind.IDLE:
-            ticks[-1] = tick._replace(kind=TickKind.IDLE)
+            # The clock may pass a time again that it has passed in dropped steps, so their times stay known.
+            dropped = bisect.bisect_left(ticks, self._steps[0].batch_last, key=lambda kept: kept.offset)
+            merged: list[Tick] = []
+            for earlier in ticks[:dropped]:
+                append_idle(merged, earlier)
+            ticks[:dropped] = merged
         else:
-            ticks.append(tick._replace(kind=TickKind.IDLE))
-        dropped = bisect.bisect_left(ticks, self._steps[0].batch_last, key=lambda kept: kept.offset)
-        dropped = max(dropped, len(ticks) - 2 * len(self._steps) - _MAX_EXTRA_TICKS)
-        if dropped:  # the oldest tick now hides all earlier times, as a snapshot does
-            ticks[: dropped + 1] = [ticks[dropped]._replace(kind=TickKind.SNAPSHOT)]
+            append_idle(ticks, tick)
+        excess = len(ticks) - 2 * len(self._steps) - _MAX_EXTRA_TICKS
+        if excess > 0:  # the oldest tick now hides all earlier times, as a snapshot does
+            ticks[: excess + 1] = [ticks[excess]._replace(kind=TickKind.SNAPSHOT)]
 
     def _shown(self, records: Sequence[r.AnyRecord | Run]) -> Sequence[r.AnyRecord | Run]:
         return [*map(_without_token_id, records)] if self._hides_token_acls else records

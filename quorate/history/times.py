@@ -21,7 +21,7 @@ _MAX_STATES: Final = 10
 class TickKind(enum.Enum):
     BATCH = enum.auto()
     IDLE = enum.auto()
-    """The last of any number of batches that have changed nothing, and each of which `follows_steadily`."""
+    """The last of any number of batches that have no state of their own, and each of which `follows_steadily`."""
     SNAPSHOT = enum.auto()
     RECOVERY = enum.auto()
     """A snapshot that a recovery wrote. The log knows nothing of the time until its next record."""
@@ -55,6 +55,22 @@ def follows_steadily(previous_ms: int, time_ms: int) -> bool:
     return 0 <= time_ms - previous_ms <= MAX_SILENCE_MS
 
 
+def append_idle(ticks: list[Tick], tick: Tick) -> None:
+    """Appends the tick of a batch that has no state of its own, or extends the last tick by it."""
+    previous = ticks[-1] if ticks else None
+    is_steady = (
+        previous is not None
+        and previous.kind in (TickKind.BATCH, TickKind.IDLE)
+        and (tick.kind is TickKind.IDLE or follows_steadily(previous.time_ms, tick.time_ms))
+    )
+    if not is_steady:
+        ticks.append(tick)
+    elif ticks[-1].kind is TickKind.IDLE:
+        ticks[-1] = tick._replace(kind=TickKind.IDLE)
+    else:
+        ticks.append(tick._replace(kind=TickKind.IDLE))
+
+
 def snapshot_tick(id: OffsetAndEpoch, image: MetadataImage) -> Tick:
     kind = TickKind.RECOVERY if begins_recovery(id, image) else TickKind.SNAPSHOT
     return Tick(id.offset - 1, max(0, image.provenance.append_time_ms), kind)
@@ -74,10 +90,13 @@ class TimeFinder:
     """Takes the ticks of a log in their order, and keeps the states that can be the one at a time.
 
     `image_after` is asked only for the tick that was taken last, so a replay need not keep earlier images.
+    The states before `first_offset` are no longer known, so a time that may be one of theirs has no state.
     """
 
-    def __init__(self, time_ms: int, image_after: Callable[[Tick], MetadataImage]) -> None:
-        self._time_ms, self._image_after = time_ms, image_after
+    def __init__(
+        self, time_ms: int, image_after: Callable[[Tick], MetadataImage], *, first_offset: int = -1
+    ) -> None:
+        self._time_ms, self._image_after, self._first_offset = time_ms, image_after, first_offset
         self._passed: list[TimedState] = []
         """The different states in which a running clock has passed the time."""
         self._skipped: list[TimedState] = []
@@ -119,8 +138,8 @@ class TimeFinder:
         if end and end.time_ms == self._time_ms:
             _add_if_new(passed, TimedState(end, self._image_after(end)))
         if states := passed or self._skipped:
-            return self._only_state(states, wording)
-        if self._latest is None:
+            return self._only_state(states, wording) if states[0].tick.offset >= self._first_offset else None
+        if self._latest is None or self._latest.offset < self._first_offset:
             return None
         if self._latest_image is not None:
             return TimedState(self._latest, self._latest_image)

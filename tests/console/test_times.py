@@ -14,6 +14,7 @@ from quorate.disks.metadata_logs.new_directory import sealed
 from quorate.history.moments import Moment
 from quorate.history.reader import LogReader
 from quorate.history.replay import History
+from quorate.history.search import TimeSearch
 from quorate.history.stored_log import StoredLog
 from quorate.history.times import MAX_SILENCE_MS
 from quorate.metadata import records as r
@@ -200,10 +201,61 @@ def test_a_time_of_a_dropped_step_is_refused():
     window = log.history(20_000).window()
     oldest_ms = window.steps[0].time_ms
 
-    assert 1 < len(window.ticks) == len(window.steps) < 60
+    assert 1 < len(window.steps) < len(window.ticks) < len(window.steps) + 4 < 60
     assert window.index_at(f"t{oldest_ms}") == 0
     with pytest.raises(Refused, match="reach back"):
         window.index_at(f"t{oldest_ms - 1}")
+
+
+@pytest.mark.parametrize(("ahead_ms", "is_repeated"), [(0, True), (3_600_000, False)])
+def test_a_time_that_the_clock_has_also_passed_in_dropped_steps_is_refused(ahead_ms, is_repeated):
+    """A clock that was far ahead has not passed that time, and so hides nothing."""
+    log = Log()
+    log.create("orders")
+    zero_ms = log.time_ms
+    for first_ms in (zero_ms + ahead_ms, zero_ms):
+        for number in range(60):
+            write_at(log, first_ms + 500 * number, f"{first_ms}{number}")
+    window, moment = log.history(20_000).window(), f"t{log.time_ms - 1}"
+    assert len(window.steps) < 60
+
+    if is_repeated:
+        with pytest.raises(Refused, match="reach back"):
+            window.index_at(moment)
+    else:
+        assert window.index_at(moment) == len(window.steps) - 2
+
+
+def test_a_running_console_that_has_dropped_steps_shows_the_commands_state_or_none():
+    def answer(find, *arguments):
+        try:
+            image = find(*arguments)
+        except Refused as error:
+            return next(text for text in REFUSALS if text in error.what)
+        return "reach back" if image is None else ("state", retention(image))
+
+    def searched(log, time_ms):
+        search = TimeSearch(time_ms)
+        all(map(search.take, log.batches))
+        return search.image(is_current=True)
+
+    def shown(window, time_ms):
+        return Query(window, {"at": f"t{time_ms}"}).state.image
+
+    agreed = 0
+    for seed in range(size(15, full=1_000)):
+        rng, log = random.Random(seed), Log()
+        log.create("orders")
+        for number in range(30):
+            write_at(log, log.time_ms + rng.choice(CLOCK_STEPS_MS), rng.choice([None, str(number)]))
+        window = log.history(15_000).window()
+        assert window.steps[0].last > 0
+        for batch in log.batches[-12:]:
+            time_ms = batch.append_time_ms + rng.choice([-1, 0, 1, 10_000])
+            if (found := answer(shown, window, time_ms)) != "reach back":
+                assert found == answer(searched, log, time_ms), (seed, time_ms)
+                agreed += 1
+    assert agreed > 50
 
 
 @pytest.mark.parametrize(("step_ms", "most"), [(500, 30), (-500, 2_100)])
