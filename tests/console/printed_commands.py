@@ -12,6 +12,7 @@ from quorate.history.search import OffsetSearch, Search
 from quorate.history.single_change import ChangeSearch
 from quorate.metadata.command_errors import Refused
 from quorate.procedures.undo.plan import plan_restore
+from quorate.procedures.undo.unknown_selectors import unknown_selectors
 from tests.rigs.commands import call_main
 
 
@@ -43,5 +44,6 @@ def report_of(words, batches, settings, *, accepts_risks=False):
     else:
         earlier = _read(OffsetSearch(int(offset)), batches).image
         current, change = _read(Search(), batches).builder.image(), None
+    assert not [*unknown_selectors(selection, (earlier, current), change.subjects if change else set())]
     plan = plan_restore(earlier, current, selection, settings, change)
     return Report(plan, selection, LoadedState(earlier, "id"), current, change, dry_run=False)

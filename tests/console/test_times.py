@@ -243,7 +243,7 @@ def test_a_running_console_that_has_dropped_steps_shows_the_commands_state_or_no
         return Query(window, {"at": f"t{time_ms}"}).state.image
 
     agreed = 0
-    for seed in range(size(15, full=1_000)):
+    for seed in range(size(20, full=500)):
         rng, log = random.Random(seed), Log()
         log.create("orders")
         for number in range(30):

@@ -52,6 +52,9 @@ class Selection:
     def names_topic(self, name: str) -> bool:
         return (Resource.TOPIC, Pattern.LITERAL, name) in self.resources
 
+    def has_all_kinds(self) -> bool:
+        return {*self.kinds} == {*KINDS}
+
     def has_acls(self) -> bool:
         return "acls" in self.kinds and bool(self.everything or self.resources or self.principals)
 

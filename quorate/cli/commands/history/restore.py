@@ -1,5 +1,6 @@
 """`quorate history restore`: brings selected ACLs, configs and quotas back to an earlier state."""
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -138,11 +139,18 @@ async def _load(
     return None, earlier, current
 
 
-def _check_known(
-    selection: Selection, earlier: MetadataImage, current: MetadataImage, change: SingleChange | None
+async def _check_known(
+    log: LogReader, selection: Selection, images: Sequence[MetadataImage], change: SingleChange | None
 ) -> None:
-    """Refuses the whole restore if a selector names nothing, so that a script does not take a part for all of it."""
-    if unknown := [*unknown_selectors(selection, (earlier, current), change)]:
+    """Refuses the whole restore if a selector names nothing, so that a script does not take a part for all of it.
+
+    `images` are the earlier and the current state. Neither has an added quota or ACL that a restore has removed
+    again, but the log between them does, so that restore can be repeated.
+    """
+    unknown = [*unknown_selectors(selection, images, change.subjects if change else frozenset())]
+    if unknown and change is None:
+        unknown = [*unknown_selectors(selection, images, await log.settings_changed_after(images[0].offset))]
+    if unknown:
         raise Refused(
             "Nothing was restored, because a selector is unknown.",
             why=f"neither the earlier nor the current state has {first_names(unknown)}",
@@ -191,7 +199,7 @@ async def restore(
     selection, printer = selectors.selection(quotas, is_of_change=offset is not None), session.printer
     log = LogReader(session, printer)
     change, earlier, current = await _load(session, log, state, offset)
-    _check_known(selection, earlier.image, current.image, change)
+    await _check_known(log, selection, (earlier.image, current.image), change)
 
     async def plan_for(image: MetadataImage, change: SingleChange | None) -> Plan:
         settings = await read_settings(session, image, for_acls=selection.has_acls())

@@ -28,7 +28,7 @@ from quorate.procedures.undo.acl_order import AclStep
 from quorate.procedures.undo.exclusions import Exclusion
 from quorate.procedures.undo.plan import BrokerStep, Plan, QuotaStep, Step, TopicStep, all_steps, items_of
 from quorate.procedures.undo.result import after_steps
-from quorate.procedures.undo.selection import KINDS, Item, Selection, SingleChange
+from quorate.procedures.undo.selection import Item, Selection, SingleChange
 
 _MAX_UNSELECTED: Final = 10
 _MAX_LISTED: Final = 100
@@ -108,11 +108,14 @@ class Report:
         selection, kind, key = self.selection, part.entry.kind, part.entry.key
         if selection.everything or any(item in reasons for item in part.items):
             return True
-        return self._is_of_selected_group(part) or (kind == "topic" and key in self._deleted_topics)
+        return self._is_named(part) or (kind == "topic" and key in self._deleted_topics)
 
-    def _is_of_selected_group(self, part: Difference) -> bool:
-        kind, key = part.entry.kind, part.entry.key
-        return kind == "config" and key[0] == ResourceType.GROUP and self.selection.has_group(key[1])
+    def _is_named(self, part: Difference) -> bool:
+        """Whether a selector names a difference that no plan has: a group's config, or a change of a topic itself."""
+        selection, kind, key = self.selection, part.entry.kind, part.entry.key
+        if kind in ("topic", "partition"):
+            return self.change is not None and selection.has_all_kinds() and selection.has_topic(key)
+        return kind == "config" and key[0] == ResourceType.GROUP and selection.has_group(key[1])
 
     def leaves_part_of_change(self, remaining: Sequence[Difference]) -> bool:
         """Whether a selected part of a single change remains, even one that the plan has no step for."""
@@ -120,8 +123,8 @@ class Report:
         if self.change is None:
             return False
         if not selection.everything or selection.principals:
-            return any(map(self._is_of_selected_group, remaining))
-        has_all_kinds = {*selection.kinds} == {*KINDS}
+            return any(map(self._is_named, remaining))
+        has_all_kinds = selection.has_all_kinds()
         return any(has_all_kinds or f"{part.entry.kind}s" in selection.kinds for part in remaining)
 
     @functools.cached_property

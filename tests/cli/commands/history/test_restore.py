@@ -267,6 +267,43 @@ def test_the_undo_of_a_change_can_be_repeated_although_it_has_removed_what_it_se
     assert "undone already" in do(line).out
 
 
+@pytest.mark.parametrize(
+    ("change", "selector"),
+    [
+        ("quotas alter --user added --add-config producer_byte_rate=1", "--user added"),
+        ("acls add --group added --allow-principal User:added", "--principal User:added --remove-added-acls"),
+    ],
+)
+def test_a_restore_can_be_repeated_although_it_has_removed_what_it_selects(do, change, selector):
+    at = _now(do)
+    do(change)
+    line = f"history restore --at {at} {selector} --yes"
+
+    assert do(line).out.endswith("Made 1 change.\n")
+    assert "Nothing to restore" in do(line).out
+    assert "a selector is unknown" in do(f"history restore --at {_now(do)} {selector} --yes", code=1).err
+
+
+def test_a_group_that_has_only_configs_is_known_and_they_are_named(do):
+    at = _now(do)
+    do("configs alter --group tuned --add-config consumer.session.timeout.ms=50000")
+    offset = do("history show --json").json()["changes"][-1]["offset"]
+
+    for source, code in ((f"--at {at}", 0), (f"--change {offset}", 1)):
+        printed = do(f"history restore {source} --group tuned --yes", code).out
+        assert "--group=tuned --delete-config consumer.session.timeout.ms" in printed
+
+
+def test_the_undo_of_added_partitions_fails_also_if_it_names_the_topic(do):
+    do("topics create --topic grown --partitions 1")
+    do("topics alter --topic grown --partitions 2 --yes")
+    line = f"history restore --change {do('history show --json').json()['changes'][-1]['offset']} --yes"
+
+    for selector in ("", "--topic grown"):
+        assert "Kafka cannot remove partitions" in do(f"{line} {selector}", code=1).out
+    do(f"{line} --topic grown --only configs")
+
+
 def test_a_selector_is_known_if_only_the_current_state_has_it_or_if_it_has_no_name(do):
     at = _now(do)
     do("topics create --topic recent")
