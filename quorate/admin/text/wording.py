@@ -12,6 +12,16 @@ def plural(count: int, singular: str, many: str | None = None) -> str:
     return f"{count:,} {singular if count == 1 else many or singular + 's'}"
 
 
+def byte_size(count: int) -> str:
+    """Returns a number of bytes in a readable unit, as in `700 B` or `1.5 GiB`."""
+    if abs(count) < 1024:
+        return f"{count} B"
+    units = ("KiB", "MiB", "GiB", "TiB", "PiB")
+    sizes = [(round(count / 1024**power, 1), unit) for power, unit in enumerate(units, start=1)]
+    size, unit = next((pair for pair in sizes if abs(pair[0]) < 1024), sizes[-1])
+    return f"{size:,.1f} {unit}"
+
+
 def first_names(names: Sequence[str], limit: int = 10) -> str:
     """Lists the first names and counts the rest, as in `a, b and 3 more`."""
     omitted = len(names) - limit

@@ -62,7 +62,7 @@ def distinct_volumes(directories: Iterable[LogDir]) -> list[Space] | None:
             continue
         if (space := directory.space) is None:
             return None
-        if not any(_is_same_volume(space, volume) for volume in volumes):
+        if not any(is_same_volume(space, volume) for volume in volumes):
             volumes.append(space)
     return volumes
 
@@ -76,5 +76,5 @@ def combined_space(directories: Iterable[LogDir]) -> Space | None:
     )
 
 
-def _is_same_volume(first: Space, second: Space) -> bool:
+def is_same_volume(first: Space, second: Space) -> bool:
     return first.total == second.total and abs(first.usable - second.usable) <= first.total // _DRIFT
