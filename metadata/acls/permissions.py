@@ -102,9 +102,19 @@ SUPPORTED_OPERATIONS: Final[Mapping[Resource, tuple[Operation, ...]]] = MappingP
             Operation.ALTER_CONFIGS,
             Operation.IDEMPOTENT_WRITE,
         ),
+        Resource.GROUP: (
+            Operation.READ,
+            Operation.DELETE,
+            Operation.DESCRIBE,
+            Operation.DESCRIBE_CONFIGS,
+            Operation.ALTER_CONFIGS,
+        ),
+        Resource.TRANSACTIONAL_ID: (Operation.WRITE, Operation.DESCRIBE, Operation.TWO_PHASE_COMMIT),
+        Resource.DELEGATION_TOKEN: (Operation.DESCRIBE,),
+        Resource.USER: (Operation.CREATE_TOKENS, Operation.DESCRIBE_TOKENS),
     }
 )
-"""The operations that responses report for each resource type (KIP-430)."""
+"""The operations that apply to each resource type. Responses report these (KIP-430)."""
 
 
 class Permits(Protocol):

@@ -5,13 +5,14 @@ No command deletes a topic or a user, downgrades a feature, or accepts a risk.
 
 import contextlib
 import enum
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import attrs
 
 from quorate.admin.client.min_isr import MIN_ISR
-from quorate.admin.text import parsing
+from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.guardrails import mistaken_subjects
 from quorate.history.entries import Entry, Value, differences
 from quorate.metadata.acls.permissions import Acl, Pattern, Resource
 from quorate.metadata.command_errors import WrongUsage
@@ -225,7 +226,9 @@ class Remaining:
                 key.removeprefix(GUARDRAIL_PREFIX),
                 self.earlier.configs.of(kind, name).get(key),
             )
-            action = ("remove", guardrail) if earlier is None else ("set", f"{guardrail}={earlier}")
+            mistakes = mistaken_subjects([key], self.current.topics.names(), self.current.cluster.brokers)
+            setting = "set", f"{guardrail}={earlier}", *_as_typed(mistakes)
+            action = ("remove", guardrail) if earlier is None else setting
             return Repair("To change it back:", ("guardrails", *action))
         if then is not None and (is_secret_config(kind, key) or _pair(key, then) is None):
             return Repair(
@@ -268,7 +271,14 @@ def _alter(kind: int, name: str, values: Sequence[Value]) -> Repair:
     options = [f"{_CONFIG_OPTIONS[kind]}={name}"] if name else ["--broker-defaults"]
     for key, then, _ in values:
         options += ("--delete-config", key) if then is None else ("--add-config", _pair(key, then) or "")
+    written = [key for key, then, _ in values if then is not None]
+    options += _as_typed(value_warnings.for_configs(kind, name, written))
     return Repair("A restore does not change this. To change it back:", ("configs", "alter", *options))
+
+
+def _as_typed(mistakes: Iterable[str]) -> list[str]:
+    """Returns the option that a command needs to store again what it takes for a mistake."""
+    return ["--as-typed"] if any(mistakes) else []
 
 
 def creation_command(image: MetadataImage, name: str) -> tuple[str, ...]:

@@ -28,7 +28,7 @@ FAILS: Final = {
     "brokers drain --id 101 --to 999": _NO_BROKER,
     "brokers unregister --id 999": "BROKER_ID_NOT_REGISTERED",
     "brokers unregister --dry-run --id 999": "BROKER_ID_NOT_REGISTERED",
-    "brokers wait --timeout 0.3 --id 999": "",  # it waits for a broker that may still register, and times out
+    "brokers wait --timeout 0.3 --id 999": "broker 999 is fenced or not registered",
     "cluster ok-to-stop --broker 999": "no broker 999",
     "cluster ok-to-stop --controller 999": "no controller 999",
     "cluster ok-to-stop --rack absent": "No broker is in rack absent",
@@ -50,6 +50,8 @@ FAILS: Final = {
     "features upgrade --feature absent=1": "absent",
     "guardrails remove absent": "no guardrail named absent",
     "guardrails set absent": "Invalid guardrail absent",
+    "guardrails set protect.topic.ordres": "Did you mean protect.topic.orders?",
+    "guardrails set leads.last.999": "broker 999 is not registered",
     "history diff --at 1 --replicas-of absent": "Neither state has topic absent",
     f"{_RESTORE} --topic absent": "has topic absent",
     f"{_RESTORE} --group absent": "has an ACL on group absent",
@@ -98,7 +100,7 @@ FAILS: Final = {
     "quorum remove-controller 101": "as every broker is",
     f"quorum remove-controller 1 --directory-id {_ID}": "has another directory id",
     "quorum replace-controller 999": "has no observer 999",
-    f"quorum replace-controller 1 --timeout 0.3 --directory-id {_ID}": "",  # it waits for that directory
+    f"quorum replace-controller 1 --timeout 0.3 --directory-id {_ID}": f"not 1:{_ID}",
     "quorum unregister-controller --id 999": "CONTROLLER_ID_NOT_REGISTERED",
     "quotas alter --user future --add-config absent=1": "absent",
     "quotas alter --user future --delete-config absent": "unknown quota absent",

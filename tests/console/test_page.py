@@ -623,7 +623,7 @@ def test_guardrails_and_their_refusals_are_shown(page, tmp_path):
     ):
         for line in (
             "topics create orders",
-            "guardrails set protect.prefix.ord leads.last.7",
+            "guardrails set protect.prefix.ord leads.last.7 --as-typed",
             "topics delete orders",
         ):
             quorate(*line.split(), "--bootstrap", ready["bootstrap"])

@@ -67,6 +67,16 @@ def remaining(change, *before):
             "guardrails set protect.topic.orders=true",
         ),
         (
+            lambda log: [shared("quorate.guard.protect.topic.order", None)],
+            [shared("quorate.guard.protect.topic.order", "true")],
+            "guardrails set protect.topic.order=true --as-typed",
+        ),
+        (
+            lambda log: [config("*", "consumer.session.timeout.ms", None, int(ResourceType.GROUP))],
+            [config("*", "consumer.session.timeout.ms", "50000", int(ResourceType.GROUP))],
+            "configs alter --group=* --add-config consumer.session.timeout.ms=50000 --as-typed",
+        ),
+        (
             lambda log: [log.change("orders", 0, replicas=(101, 102), isr=(101, 102))],
             [],
             "topics alter --topic orders --replication-factor 3 --throttle 50000000",

@@ -4,13 +4,14 @@ A filter removes only ACLs with exactly its operation, host and pattern type. So
 and the removal of `Write` leaves `All`, although the principal then keeps the access that was named.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import attrs
 
+from quorate.admin.text import value_warnings
 from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.acls.hosts import hosts_overlap
-from quorate.metadata.acls.permissions import ANY, WILDCARD, Acl, Operation, Permission
+from quorate.metadata.acls.permissions import ANY, WILDCARD, Acl, Operation, Permission, Resource
 
 
 def missed_allows(filters: Iterable[AclFilter], removed: Sequence[Acl]) -> list[AclFilter]:
@@ -26,6 +27,19 @@ def missed_allows(filters: Iterable[AclFilter], removed: Sequence[Acl]) -> list[
         for acl_filter in filters
         if acl_filter.permission_type != Permission.DENY and not has_matched(acl_filter)
     ]
+
+
+def mistaken_names(missed: Iterable[AclFilter]) -> Iterator[str]:
+    """Yields what seems to be wrong with the names in filters that have matched nothing, such as `user:alice`.
+
+    That is no error, because the removal of a stored mistake may be repeated.
+    """
+    for each in missed:
+        if each.principal is not None:
+            yield from value_warnings.for_principal("--allow-principal", each.principal)
+        if each.resource_name is not None:
+            resource = Resource(each.resource_type)
+            yield from value_warnings.for_resource(resource, each.resource_name, each.pattern_type)
 
 
 def widened(acl_filter: AclFilter) -> AclFilter:

@@ -1,7 +1,15 @@
 """Formats client quotas as text and as JSON (pure). An entity's user comes before its client id."""
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
+
+QUOTA_KEYS: Final = (
+    "producer_byte_rate",
+    "consumer_byte_rate",
+    "request_percentage",
+    "controller_mutation_rate",
+    "connection_creation_rate",
+)
 
 type _Parts = Iterable[tuple[str, str | None]]
 

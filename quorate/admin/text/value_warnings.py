@@ -7,9 +7,10 @@ such a value does have an effect, so it gets only a warning.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
+from quorate.admin.text.quota_text import QUOTA_KEYS
 from quorate.admin.text.shell import in_quotes, quote
 from quorate.admin.text.wording import printable
 from quorate.metadata.acls.hosts import can_match_a_client
@@ -21,6 +22,7 @@ from quorate.metadata.acls.permissions import (
     Pattern,
     Resource,
 )
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import (
     BROKER_KEYS,
     BROKER_KEYS_3_9,
@@ -33,6 +35,8 @@ from quorate.metadata.configs.placeholders import has_placeholder
 
 _USER: Final = "User:"
 _PRINCIPAL_SEPARATOR: Final = re.compile(r"(?<![,;|:\s])[,;|\s]+(?=User:)", re.IGNORECASE)
+_RESPELLED_ID: Final = re.compile(r"\+?0*([0-9]+)")
+"""Controllers accept `0101` as the id of broker 101, but the broker compares the text."""
 _SPACED: Final = re.compile(r"(?<!\\),\s+(?=[\w.]+=)")
 """Spaces after the commas of a distinguished name; a certificate's name has none."""
 _FOREIGN_SUBJECT: Final = re.compile(
@@ -123,12 +127,13 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
 
 def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
     """Warns about an operation that does not apply to the resource, such as Read on the cluster."""
-    supported = SUPPORTED_OPERATIONS.get(resource, ())
-    if supported and operation not in (*supported, Operation.ALL):
+    supported = SUPPORTED_OPERATIONS[resource]
+    if operation not in (*supported, Operation.ALL):
         names = ", ".join(
             "".join(part.capitalize() for part in member.name.split("_")) for member in supported
         )
-        yield f"{operation.name} does not apply to a {resource.name.lower()}. Its operations are {names}, All"
+        kind = resource.name.lower().replace("_", " ")
+        yield f"{operation.name} does not apply to a {kind}. Its operations are {names}, All"
 
 
 def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
@@ -137,7 +142,10 @@ def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]
         yield f"'{name}' is a literal name. For the default quota, use {option}-defaults"
     elif name.lower().startswith(_USER.lower()):
         user = in_quotes(name[len(_USER) :].strip())
-        yield f"'{name}' is taken as the user's name, including the type. Use {option} {user}"
+        if option == "--client":
+            yield f"'{name}' is taken as a client id. For a user's quota, use --user {user}"
+        else:
+            yield f"'{name}' is taken as the user's name, including the type. Use {option} {user}"
     elif name.endswith("*"):
         yield f"'{name}' is a literal name: patterns are not supported here"
     elif option == "--user" and "," in name and "=" not in name:
@@ -146,8 +154,22 @@ def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]
         yield from _for_stray_characters(option, name)
 
 
+def for_configs(kind: int, name: str, keys: Sequence[str]) -> Iterable[str]:
+    """Warns about setting these keys on a config entity. The empty name of a broker is the cluster-wide default."""
+    if keys and kind == ResourceType.BROKER:
+        if (number := _RESPELLED_ID.fullmatch(name)) and number[1] != name:
+            yield f"no broker reads the configs that are stored as '{name}'. Use --broker {number[1]}"
+        for key in keys:
+            yield from for_broker_key(key)
+    elif keys and kind == ResourceType.GROUP:
+        if name.endswith(WILDCARD) or name == "<default>":
+            yield f"'{name}' is the literal name of one group. Name each group, or set the brokers' group.* configs"
+        else:
+            yield from _for_stray_characters("--group", name)
+
+
 def for_broker_key(name: str) -> Iterable[str]:
-    """Warns about a misspelt key, and one of topics or groups. Any other unknown key may belong to a plug-in."""
+    """Warns about a misspelt key, and one of topics, groups or quotas. Any other may belong to a plug-in."""
     base = base_name(name)
     if base in BROKER_KEYS or base in BROKER_KEYS_3_9:
         return
@@ -157,6 +179,12 @@ def for_broker_key(name: str) -> Iterable[str]:
         yield f"{name} is not a broker config. Set it for each topic, with --topic"
     elif name in GROUP_KEYS:
         yield f"{name} is not a broker config. Set it for each group, with --group"
+    elif name in QUOTA_KEYS:
+        yield f"{name} is not a broker config. Set it with `quorate quotas alter`"
+    elif (variables_key := name.removeprefix("KAFKA_").lower().replace("_", ".")) in BROKER_KEYS:
+        yield f"{name} is not a broker config. Did you mean {variables_key}?"
+    elif f"log.{name}" in BROKER_KEYS:
+        yield f"{name} is not a broker config. Did you mean log.{name}?"
 
 
 def for_value(key: str, value: str) -> Iterable[str]:

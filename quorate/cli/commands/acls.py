@@ -353,6 +353,7 @@ async def _check_near_allows(
     missed = near_acls.missed_allows(filters, removed)
     if not missed:
         return
+    session.printer.warn(dict.fromkeys(near_acls.mistaken_names(missed)))
     wider = dict.fromkeys(convert_acl(near_acls.widened(each), DeleteAclsFilter) for each in missed)
     stored, is_read = list[Acl](), False
     async with reading_earlier_values(session) as reader:

@@ -335,13 +335,12 @@ async def alter_configs(
         *_deletions(delete_config),
     )
     _check_changes(changes)
-    if any(entity.type is ResourceType.BROKER for entity in entities):
-        written = (change.name for change in changes if change.config_operation != AlterOperation.DELETE)
-        refuse_mistakes(
-            "No config was altered, because brokers would probably ignore a key.",
-            (mistake for name in written for mistake in value_warnings.for_broker_key(name)),
-            as_typed=as_typed,
-        )
+    written = [change.name for change in changes if change.config_operation != AlterOperation.DELETE]
+    refuse_mistakes(
+        "No config was altered, because brokers would probably ignore one.",
+        (text for each in entities for text in value_warnings.for_configs(each.type, each.name, written)),
+        as_typed=as_typed,
+    )
     session.printer.warn(
         warning for change in changes for warning in value_warnings.for_value(change.name, change.value or "")
     )

@@ -17,6 +17,7 @@ from quorate.admin.text.changes import change_text, configs_change
 from quorate.admin.text.guardrails import guardrail_rows
 from quorate.admin.text.table import Table
 from quorate.cli.terminal.command import CommandSession, cluster_command
+from quorate.cli.terminal.mistakes import AsTypedOption, refuse_mistakes
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import WrongUsage
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
@@ -39,7 +40,7 @@ _DryRun = Annotated[
 async def list_guardrails(session: CommandSession) -> None:
     """Lists the guardrails. Warns about those that cannot act or protect."""
     values = (await read_guardrails(session)).values
-    rows, warnings = await check_guardrails(session, values) if values else ([], [])
+    rows, warnings, _ = await check_guardrails(session, values) if values else ([], [], [])
     if None in values.values():
         warnings.append("Kafka hides the values; name a Quorate controller with --bootstrap")
     cells = [["[hidden]" if cell is None else cell for cell in row] for row in rows]
@@ -61,6 +62,7 @@ def _set_help() -> str:
 async def set_guardrails(
     session: CommandSession,
     guardrails: Annotated[list[str], typer.Argument(metavar="NAME[=N]…", help="Guardrails to set.")],
+    as_typed: AsTypedOption = False,
     dry_run: _DryRun = False,
 ) -> None:
     parsing.reject_duplicates([_key(text.partition("=")[0]) for text in guardrails])
@@ -75,7 +77,8 @@ async def set_guardrails(
                 remedy="see `quorate guardrails set --help`",
             )
     await _alter(session, values, dry_run=True)
-    rows, warnings = await check_guardrails(session, values)
+    rows, warnings, mistakes = await check_guardrails(session, values)
+    refuse_mistakes("No guardrail was set, because one would have no effect.", mistakes, as_typed=as_typed)
     warnings[:0] = cost_warnings(Guardrails.of(values))
     earlier = None
     async with reading_earlier_values(session) as reader:

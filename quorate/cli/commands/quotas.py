@@ -9,7 +9,7 @@ from quorate.admin.client.earlier_values import reading_earlier_values
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.changes import after_write, alteration_text, quotas_change
-from quorate.admin.text.quota_text import entity_document, entity_text, quota_text
+from quorate.admin.text.quota_text import QUOTA_KEYS, entity_document, entity_text, quota_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
@@ -30,13 +30,6 @@ from quorate.metadata.protocol.quotas import (
 
 app = command_group("Describe and alter client quotas.")
 
-_KEYS: Final = (
-    "producer_byte_rate",
-    "consumer_byte_rate",
-    "request_percentage",
-    "controller_mutation_rate",
-    "connection_creation_rate",
-)
 _EXACT: Final = 0
 _DEFAULT_MATCH: Final = 1
 
@@ -183,8 +176,8 @@ def _set(option: str, texts: list[str] | None) -> list[OpData]:
         try:
             value = float(text)
         except ValueError:
-            if key not in _KEYS:
-                raise parsing.unknown(option, "quota", key, _KEYS) from None
+            if key not in QUOTA_KEYS:
+                raise parsing.unknown(option, "quota", key, QUOTA_KEYS) from None
             raise WrongUsage(
                 f"Invalid {option}.",
                 why=f"{key} must be a number, not {text!r}",
@@ -197,8 +190,8 @@ def _set(option: str, texts: list[str] | None) -> list[OpData]:
 def _removed(texts: list[str] | None) -> list[OpData]:
     keys = parsing.names(texts or ())
     for key in keys:
-        if key not in _KEYS:  # controllers accept the removal of any key, as Kafka's do
-            raise parsing.unknown("--delete-config", "quota", key, _KEYS)
+        if key not in QUOTA_KEYS:  # controllers accept the removal of any key, as Kafka's do
+            raise parsing.unknown("--delete-config", "quota", key, QUOTA_KEYS)
     return [OpData(key=key, remove=True) for key in keys]
 
 

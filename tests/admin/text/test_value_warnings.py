@@ -4,6 +4,7 @@ import pytest
 
 from quorate.admin.text import value_warnings
 from quorate.metadata.acls.permissions import Operation, Pattern, Resource
+from quorate.metadata.configs.codes import ResourceType
 
 LITERAL, PREFIXED = Pattern.LITERAL, Pattern.PREFIXED
 
@@ -105,6 +106,38 @@ def test_an_operation_that_does_not_apply_to_the_resource_gets_a_warning():
 
 
 @pytest.mark.parametrize(
+    ("resource", "useless", "useful"),
+    [
+        (Resource.GROUP, Operation.WRITE, Operation.READ),
+        (Resource.TRANSACTIONAL_ID, Operation.READ, Operation.WRITE),
+        (Resource.DELEGATION_TOKEN, Operation.READ, Operation.DESCRIBE),
+        (Resource.USER, Operation.CREATE, Operation.CREATE_TOKENS),
+    ],
+)
+def test_every_resource_type_has_its_own_operations(resource, useless, useful):
+    _check(value_warnings.for_operation(resource, useless), "does not apply")
+    _check(value_warnings.for_operation(resource, useful), None)
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "suggestion"),
+    [
+        (ResourceType.BROKER, "0101", "--broker 101"),
+        (ResourceType.BROKER, "+1", "--broker 1"),
+        (ResourceType.BROKER, "0", None),
+        (ResourceType.BROKER, "100", None),
+        (ResourceType.BROKER, "", None),
+        (ResourceType.GROUP, "app-*", "literal name"),
+        (ResourceType.GROUP, "<default>", "literal name"),
+        (ResourceType.GROUP, "app", None),
+    ],
+)
+def test_a_config_entity_that_nothing_reads_is_doubted_unless_its_keys_are_deleted(kind, name, suggestion):
+    _check(value_warnings.for_configs(kind, name, ["plugin.key"]), suggestion)
+    _check(value_warnings.for_configs(kind, name, []), None)
+
+
+@pytest.mark.parametrize(
     ("name", "suggestion"),
     [
         ("User:bob", "--user 'bob'"),
@@ -124,6 +157,7 @@ def test_a_user_name_with_a_type_pattern_or_comma_gets_a_warning(name, suggestio
 def test_a_client_id_gets_a_warning_for_a_wildcard_but_not_for_a_comma():
     _check(value_warnings.for_user("--client", "a,b", defaults=True), None)
     _check(value_warnings.for_user("--client", "*", defaults=True), "--client-defaults")
+    _check(value_warnings.for_user("--client", "User:a", defaults=True), "use --user 'a'")
 
 
 def test_quotation_marks_around_a_value_get_a_warning():
@@ -148,6 +182,9 @@ def _check(found, suggestion):
         ("listener.name.ext.ssl.keystore.locaton", "Did you mean listener.name.ext.ssl.keystore.location?"),
         ("remote.storage.enable", "with --topic"),
         ("consumer.session.timeout.ms", "with --group"),
+        ("producer_byte_rate", "quotas alter"),
+        ("KAFKA_LOG_RETENTION_MS", "Did you mean log.retention.ms?"),
+        ("retention.hours", "Did you mean log.retention.hours?"),
         ("log.retention.ms", None),
         ("min.insync.replicas", None),
         ("log.message.format.version", None),  # of Kafka 3.9

@@ -30,7 +30,7 @@ def test_guardrails_are_set_listed_named_in_dry_runs_and_removed(ask, settled, t
     assert ask(f"topics create --topic {topic} --replication-factor 2")[0] == 0
     settled(f"topics describe --topic {topic}", bool)
     protect, floor = f"protect.topic.{topic}", "min.replication.factor"
-    _, result = ask(f"guardrails set {protect} quorate.guard.{floor}=2 leads.last.7")
+    _, result = ask(f"guardrails set {protect} quorate.guard.{floor}=2 leads.last.7 --as-typed")
     check_documented("guardrails set", result)
     assert result["warnings"] == ["no topic or broker matches leads.last.7 yet; check the spelling"]
     assert ask(f"guardrails remove {protect} --dry-run")[0] == 0

@@ -61,6 +61,20 @@ def test_playbooks_can_be_repeated(quorate, options):
             "configs describe --broker-defaults",
             "segment.ms",
         ),
+        (
+            "configs alter --group 'app-*' --add-config consumer.session.timeout.ms=50000",
+            "literal name",
+            "configs alter --group 'app-*' --delete-config consumer.session.timeout.ms",
+            "configs describe --group 'app-*'",
+            "50000",
+        ),
+        (
+            "guardrails set no.replicas.7",
+            "The brokers are 101",
+            "guardrails remove no.replicas.7",
+            "guardrails list",
+            "no.replicas.7",
+        ),
     ],
 )
 def test_a_mistake_is_stored_only_as_typed_and_can_be_removed(
@@ -75,6 +89,28 @@ def test_a_mistake_is_stored_only_as_typed_and_can_be_removed(
 
     quorate(removal)
     assert stored not in quorate(listing).out
+
+
+def test_a_guardrail_may_name_a_future_topic_but_not_a_misspelt_one(quorate):
+    quorate("topics create payments-v1")
+
+    refused = quorate("guardrails set max.partitions=999 protect.topic.paymnets-v1", code=2)
+
+    assert "Did you mean protect.topic.payments-v1?" in refused.err
+    assert "max.partitions" not in quorate("guardrails list").out
+    quorate("guardrails set protect.topic.payments-v1 protect.topic.payments-v2 protect.prefix.new --dry-run")
+
+
+@pytest.mark.parametrize(
+    ("names", "meaning"),
+    [
+        ("--topic t --allow-principal user:a", "--allow-principal 'User:a'"),
+        ("--topic t --allow-principal User:a,User:b", "--allow-principal User:a --allow-principal User:b"),
+        ("--group 'app-*'", "--resource-pattern-type prefixed"),
+    ],
+)
+def test_a_removal_that_matches_no_acl_names_the_likely_meaning(quorate, names, meaning):
+    assert meaning in quorate(f"acls remove {names} --yes").err
 
 
 def test_a_file_with_a_misspelt_broker_key_sets_nothing_but_a_plugins_key_is_set(quorate, tmp_path):
