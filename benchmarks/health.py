@@ -9,6 +9,9 @@ whole process.
 Most topics have 1 to 12 partitions, one in 500 has up to 1,000, and one in five has configs. The controller's own CPU
 time is about half of each command's time. The first page also waits for the log after the newest snapshot, which is
 almost empty here.
+
+With --with-disks, the simulated brokers listen and answer DescribeLogDirs, all from this process. It then times only
+`cluster health` on all sides. The first side also runs `topics sizes`, and health with one broker's disk at 90 %.
 """
 
 import argparse
@@ -29,6 +32,7 @@ from benchmarks.commands import run_measured
 from benchmarks.controllers import report
 from benchmarks.controllers.clusters import MIXED
 from benchmarks.controllers.quorums import Quorate
+from benchmarks.listening_brokers import listening_brokers
 from benchmarks.machine import resident_mb
 from benchmarks.mixed import leaders
 from benchmarks.mixed.options import CLUSTERS
@@ -55,6 +59,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     add_sides(parser, peer=None)
     add_times(parser, default=1, what="the rounds of the commands")
     parser.add_argument("--without-console", action="store_true", help="measure only the commands")
+    parser.add_argument(
+        "--with-disks", action="store_true", help="measure health and sizes with listening brokers"
+    )
 
 
 async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[str, Any]:
@@ -68,10 +75,12 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     results: dict[str, Any] = {}
     async with leaders.started(side, filled, directory, {}) as leader:
         servers = leader.quorum.bootstrap_servers
+        if arguments.with_disks:
+            return await _with_disks(directory, programs, servers, arguments.times)
         async with broker_ports_held(servers):
             results["commands"] = {
-                command: await _take_turns(directory, programs, command, servers, arguments.times)
-                for command in _COMMANDS
+                command: await _take_turns(directory, programs, command, servers, arguments.times, exit_code)
+                for command, exit_code in _COMMANDS.items()
             }
             if arguments.without_console:
                 return results
@@ -80,14 +89,39 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     return results
 
 
+async def _with_disks(
+    directory: pathlib.Path, programs: Mapping[str, Sequence[str]], servers: str, times: int
+) -> dict[str, Any]:
+    first = next(iter(programs))
+
+    async def alone(command: str) -> dict[str, float]:
+        rounds = await _take_turns(directory, {first: programs[first]}, command, servers, 1, 0)
+        return {key: rounds[first][0][key] for key in ("seconds", "mb")}
+
+    async with listening_brokers(servers) as brokers:
+        health = await _take_turns(directory, programs, "cluster health", servers, times, 0)
+        results: dict[str, Any] = {"commands": {"cluster health": health}}
+        broker = min(brokers.topics)
+        for options in ("", " --by partition", f" --broker {broker}"):
+            results[f"topics sizes{options}"] = await alone(f"topics sizes{options}")
+        brokers.fills[broker] = 0.9
+        results["cluster health with a full disk"] = await alone("cluster health")
+    return results
+
+
 async def _take_turns(
-    directory: pathlib.Path, programs: Mapping[str, Sequence[str]], command: str, servers: str, times: int
+    directory: pathlib.Path,
+    programs: Mapping[str, Sequence[str]],
+    command: str,
+    servers: str,
+    times: int,
+    exit_code: int,
 ) -> Rounds:
     rounds: Rounds = {}
     for name in turns(times, list(programs)):
         line = [*programs[name], *command.split(), "--bootstrap", servers]
         figures = await trio.to_thread.run_sync(run_measured, directory, line)
-        if figures["exit_code"] != _COMMANDS[command]:
+        if figures["exit_code"] != exit_code:
             raise subprocess.CalledProcessError(int(figures["exit_code"]), line)
         add_round(rounds, name, figures)
     return rounds

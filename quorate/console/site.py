@@ -53,6 +53,11 @@ def console_site(
     async def samples(parameters: dict[str, Any]) -> object:
         return list(source_of(parameters).samples)
 
+    async def disks(parameters: dict[str, Any]) -> Document:
+        source = source_of(parameters)
+        broker = Query(source.history.ends(), parameters).number("broker")
+        return {"disks": None if broker is None else await source.disks(broker)}
+
     def in_thread(view: Callable[[Query], Document]) -> Handler:
         async def handler(parameters: dict[str, Any]) -> Document:
             source = source_of(parameters)
@@ -73,6 +78,7 @@ def console_site(
         reads={
             "status": status,
             "samples": samples,
+            "disks": disks,
             **{name: in_thread(view) for name, view in _views().items()},
         },
         changes=_changes(actions, sources[0]) if actions else {},

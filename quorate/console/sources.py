@@ -33,6 +33,7 @@ from quorate.admin.error_translation import as_explained
 from quorate.cluster.live_log import LiveLog
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.cluster.log_leader import find_leader
+from quorate.console import disk_view
 from quorate.console.query import Document
 from quorate.disks.metadata_logs.offline_log import names_of, node_directories
 from quorate.history.replay import History, explaining_errors
@@ -49,6 +50,7 @@ from quorate.metadata.reporting import Warn, ignore
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
 from quorate.network.failures import FailureKind
+from quorate.procedures.replicas.disks import Disks
 from quorate.procedures.replicas.wait_reading import read_waits
 from quorate.procedures.undo.plan import NodeSettings
 from quorate.procedures.undo.run import read_settings
@@ -109,6 +111,10 @@ class HistorySource(abc.ABC):
 
     async def current_image(self) -> MetadataImage:
         return self.history.ends().steps[-1].state.image
+
+    async def disks(self, broker: int) -> Document | None:
+        """Returns what a running broker reports of its disks. Files and lightweight brokers have nothing to show."""
+        return None
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -298,6 +304,17 @@ class LiveSource(HistorySource):
         self._reached: dict[int, Address] = {}
         self._fetchers: set[int] = set()
         self._settings_version = 0
+        self._disks = disk_view.DiskView(session)
+
+    async def disks(self, broker: int) -> Document | None:
+        registered = self.history.ends().steps[-1].state.image.cluster.brokers.get(broker)
+        if registered is None or registered.is_lightweight:
+            return None
+        probe = self._probes.get(broker)
+        if probe and probe.address and not registered.fenced:
+            return await self._disks.read(broker, probe.address)
+        why = probe.failure.text if probe and probe.failure else "the console has not reached this broker yet"
+        return disk_view.document(Disks(why_incomplete="it is fenced" if registered.fenced else why))
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -475,6 +492,7 @@ class LiveSource(HistorySource):
                 for id, probe in self._probes.items()
                 if probe.failure
             },
+            "reached": sorted(serving_addresses(self._probes)),  # a broker's page can then show its disks
             "waits": {f"{topic}-{index}": attrs.asdict(wait) for (topic, index), wait in waits.items()},
         }
 

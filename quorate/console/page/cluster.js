@@ -2,6 +2,7 @@
 
 import { actionButton } from "./actions.js";
 import { el, get } from "./base.js";
+import { diskCards } from "./disks.js";
 import { stepItem, stepList } from "./history.js";
 import {
   CONDITIONS, brokerLink, card, chips, code, empty, healthPills, hint, number, pager, pill, plural, sortedAs, table,
@@ -202,8 +203,8 @@ export async function partitionsView(query, { canChange, probed }) {
 }
 
 export async function brokerView(query, status) {
-  const [{ facts, marks, configs, steps }, partitions] =
-    await Promise.all([get("broker", query), partitionsView(query, status)]);
+  const [{ facts, marks, configs, steps }, partitions, { disks }] = await Promise.all(
+    [get("broker", query), partitionsView(query, status), status.live && !query.at ? get("disks", query) : {}]);
   const { broker } = facts;
   const fact = (title, content) => content && [el("dt", {}, title), el("dd", {}, content)];
   // An inherited value is edited where it is set: on this broker, removing it would change nothing.
@@ -224,6 +225,7 @@ export async function brokerView(query, status) {
         count(null, "replicas", facts.replicas),
         count("leader", "leaderships", facts.leaders),
         count("out_of_sync", "replicas out of sync", facts["out of sync"], facts["out of sync"] !== "0" && "warn"))),
+    diskCards(disks),
     partitions,
     configsCard(configs, query.defaults,
       status.canChange && editButton, null,

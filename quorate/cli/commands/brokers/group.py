@@ -4,6 +4,7 @@ own modules to the group.
 
 import contextlib
 from collections import Counter
+from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -16,13 +17,14 @@ from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.cluster_values import partitions_of
 from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.marks import read_marks
-from quorate.admin.client.reader import ClusterReader, NoSource, read_topics
+from quorate.admin.client.reader import ClusterReader, NoSource
 from quorate.admin.client.reassignments import try_read_reassignments, with_move
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.text import parsing
 from quorate.admin.text.broker_state import broker_state
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
+from quorate.cli.commands.brokers import log_dirs
 from quorate.cli.commands.brokers.demote import demote_brokers
 from quorate.cli.commands.brokers.drain import drain_brokers
 from quorate.cli.commands.brokers.wait import wait_for_broker
@@ -38,7 +40,8 @@ from quorate.metadata.protocol.cluster import DescribeClusterBroker
 from quorate.network.addresses import Address
 from quorate.network.cluster_client import NoResponse
 from quorate.network.connection import Failure
-from quorate.procedures.replicas.disks import has_cordons, lift_cordon, read_cordons, uncordon_hint
+from quorate.procedures.replicas.disk_report import data_brokers, read_log_dirs
+from quorate.procedures.replicas.disks import Disks, has_cordons, lift_cordon, uncordon_hint
 from quorate.server.observations import DELAYED_SHUTDOWNS, EARLY_FENCING, REFUSED_BROKERS, SHARED_NODE_IDS
 from quorate.server.reported_quorums import DESCRIBE_QUORUM
 
@@ -57,7 +60,7 @@ IdsOption = Annotated[
 @cluster_command
 async def list_brokers(session: CommandSession) -> None:
     """Lists the registered brokers, including fenced ones."""
-    brokers = (await _registered(session)).by_id.values()
+    brokers = (await _registered(session, await read_brokers(session))).values()
     rows = [
         (
             broker.broker_id,
@@ -79,12 +82,15 @@ async def list_brokers(session: CommandSession) -> None:
 @app.command("describe")
 @cluster_command
 async def describe_brokers(session: CommandSession, id: IdsOption = None) -> None:
-    """Describes all or the given brokers, and their partitions."""
+    """Describes all or the given brokers, and their disks."""
     requested = parsing.broker_ids("--id", id) if id else None
-    listed = await _registered(session)
-    registered = listed.by_id
-    cordoned = await _cordoned(session, listed)
-    partitions = partitions_of(await read_topics(session, may_lag=True)).values()
+    reader = ClusterReader(session)
+    registered = await _registered(session, await reader.brokers())
+    shown = sorted(registered) if requested is None else requested
+    disks = await _disks(session, reader, shown)
+    cordoned = {id for id in disks if disks[id].is_cordoned}
+    partitions = partitions_of(await reader.topics(may_lag=True)).values()
+    session.printer.warn(gap.text for gap in reader.gaps)
     leads = Counter(partition.leader for partition in partitions)
     holds = Counter(broker for partition in partitions for broker in partition.replicas)
     observed = await _controller_reports(session)
@@ -92,7 +98,6 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     reported = EARLY_FENCING.read(observed)
     ongoing = (await try_read_reassignments(session) if reported else None) or {}
     fencing = early_fencing.states_by_broker(reported, (with_move(part, ongoing) for part in partitions))
-    shown = sorted(registered) if requested is None else requested
     marks = await _marks(session, shown)
     documents: list[dict[str, Any]] = []
     rows, errors = [], []
@@ -109,6 +114,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
             "holds": holds[broker_id],
             "marks": marks[broker_id],
             "cordoned": broker_id in cordoned,
+            "log_dirs": log_dirs.documents(disks.get(broker_id)),
             "early_fencing": fencing.get(broker_id),
             "problems": problems.get(broker_id, []),
             "error": None,
@@ -123,12 +129,8 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
         Table(("BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "EARLY-FENCING"), rows),
         *_marks_text(marks),
         *early_fencing.explanations(map(fencing.get, shown)),
-        *(
-            text
-            for id, texts in sorted(problems.items())
-            if id in registered and id in shown
-            for text in texts
-        ),
+        *(text for id in sorted(registered.keys() & shown) for text in problems.get(id, ())),
+        *log_dirs.parts(disks),
     )
     check_items("described", errors, len(shown))
 
@@ -170,13 +172,12 @@ async def unregister_broker(
     check_response(f"Broker {id} was not unregistered.", response.error_code, response.error_message)
 
 
-async def _registered(session: CommandSession) -> BrokerList:
-    brokers = await read_brokers(session)
+async def _registered(session: CommandSession, brokers: BrokerList) -> Mapping[int, DescribeClusterBroker]:
     if not brokers.has_fenced and await _has_quorum(session):
         session.printer.warn(
             ["this release does not list fenced brokers; `quorate image cat /cluster/brokers` has them"]
         )
-    return brokers
+    return brokers.by_id
 
 
 async def _has_quorum(session: CommandSession) -> bool:
@@ -185,11 +186,10 @@ async def _has_quorum(session: CommandSession) -> bool:
     return any(api.api_key == DESCRIBE_QUORUM.api_key for api in versions.api_keys)
 
 
-async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
-    """Returns the brokers that report being cordoned within the probe timeout."""
+async def _disks(session: CommandSession, reader: ClusterReader, ids: list[int]) -> dict[int, Disks]:
+    """Returns what these brokers report within the probe timeout. Lightweight brokers are left out."""
     probe_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
-    disks = await read_cordons(probe_session, brokers.running_with_data)
-    return {id for id, report in disks.items() if report.is_cordoned}
+    return await read_log_dirs(probe_session, await data_brokers(probe_session, reader, ids))
 
 
 async def _controller_reports(session: CommandSession) -> dict[str, str | None]:

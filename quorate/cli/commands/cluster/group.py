@@ -7,6 +7,7 @@ from quorate.cli.commands.cluster.ok_to_stop import ok_to_stop
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.options import command_group
 from quorate.metadata.command_errors import Refused, Unhealthy
+from quorate.procedures.health.full_disks import add_full_disks
 from quorate.procedures.health.old_brokers import add_old_brokers
 from quorate.procedures.health.problems import problems_of, unreachable_nodes
 from quorate.procedures.health.risks import add_risks
@@ -36,7 +37,7 @@ async def health(session: CommandSession) -> None:
     Checks the voters, the brokers with their disks, lists of controllers, SCRAM users and min.insync.replicas, the
     partitions and the running moves. Each problem is a cause, with its consequences and a remedy. If it finds none, but
     lacks a fact that could show one, it cannot tell: a running node may be out of this host's reach, or an ACL may hide
-    a topic. Warnings do not change the exit code.
+    a topic. Warnings, such as that of a disk above 85 %, do not change the exit code.
 
     Exit code 10 if there is a problem, 1 if it cannot tell, and 3 if no node responds.
     """
@@ -45,6 +46,7 @@ async def health(session: CommandSession) -> None:
     if survey.quorum is not None:
         check_reachable(survey.quorum)
     await add_old_brokers(session, survey)
+    await add_full_disks(reader, survey)
     await add_risks(reader, survey)
     problems = problems_of(survey)
     session.printer.show(report.document(survey, problems), *report.lines(survey, problems))

@@ -11,6 +11,7 @@ app = lazy_group(
             "topics.change:create_topics",
         ),
         Entry("describe", "Describes all topics, or the given ones.", "topics.describe:describe_topics"),
+        Entry("sizes", "Lists the largest topics or partitions.", "topics.sizes:topic_sizes"),
         Entry("alter", "Adds partitions, or changes the replication factor.", "topics.change:alter_topics"),
         Entry("delete", "Deletes topics and their data.", "topics.change:delete_topics"),
     ),
