@@ -1,8 +1,9 @@
-"""`quorate cluster`: checks a cluster's health and which nodes may stop, and prints its id."""
+"""`quorate cluster`: checks a cluster's health and which nodes may stop, prints its id, and writes a report."""
 
 from quorate.admin.client.quorum_view import check_reachable
 from quorate.admin.client.reader import ClusterReader
 from quorate.cli.commands.cluster import report
+from quorate.cli.commands.cluster.bug_report.command import write_report
 from quorate.cli.commands.cluster.ok_to_stop import ok_to_stop
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.options import command_group
@@ -15,6 +16,7 @@ from quorate.procedures.health.survey import survey_cluster
 
 app = command_group("Check the cluster's health, or whether nodes may stop.")
 app.command("ok-to-stop")(ok_to_stop)
+app.command("report")(write_report)
 
 
 @app.command("id")
