@@ -38,6 +38,7 @@ _SETTINGS: Final = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users":
 _LIVE: Final = {
     "cluster health": "",
     "cluster ok-to-stop": "--broker 101",
+    "cluster report": "report-{run}.zip",
     "topics list": "",
     "acls add": "--allow-principal User:user-{run} --operation read --topic {topic}",
     "configs alter": "--topic {topic} --add-config retention.ms=9999999{run}",

@@ -34,7 +34,7 @@ DESTROYS_NOTHING = {
     "it only adds": """
         storage format|import-kraft|export-kraft; quorum check-controller|add-controller; topics create; acls add;
         users create; tokens create|renew; snapshot save; lab export; migrate offline undelete;
-        zookeeper import|dump|load; profiles create
+        zookeeper import|dump|load; profiles create; cluster report
     """,
     "it runs a server or a program": """
         demo|dev|lab|console; controller start; broker start; kafka up; migrate rehearse|demo; zookeeper start|lock|demo

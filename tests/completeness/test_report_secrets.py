@@ -61,7 +61,7 @@ def _plant(options, *more_configs):
     call_main("topics", "create", "orders", "--config", "retention.ms=123456789", *options).checked()
     for pairs in (
         f"plugin.password={secret('old')},dynamic.plugin={secret('plugin')}",
-        f"plugin.password={secret('new')},quorate.plugin.key={secret('own-prefix')}",
+        f"plugin.password={secret('new')}",
         f"plugin.sasl.jaas.config=[{jaas_config_entry('bob', secret('jaas'))}]",
         *more_configs,
     ):
@@ -148,7 +148,10 @@ def test_the_report_of_kafkas_controllers_has_no_secret(tmp_path):
     with kraft_cluster(tmp_path, VERSIONS[-1], logins=True, settings=_STATIC) as kraft:
         at_broker = ["--bootstrap", kraft.bootstrap, *kraft.login(), "--timeout=30"]
         password = f"listener.name.other.ssl.key.password={secret('key')}"
-        secrets = [*_plant(at_broker, password), 'password=\\"test\\"']
+        secrets = [
+            *_plant(at_broker, password, f"quorate.plugin.key={secret('own-prefix')}"),
+            'password=\\"test\\"',
+        ]
         states, texts = _report(tmp_path / "broker.zip", at_broker, secrets)
         at_controller = ["--bootstrap", kraft.bootstrap_controllers, *kraft.login()]
         at_controller_states, _ = _report(tmp_path / "controller.zip", at_controller, secrets)

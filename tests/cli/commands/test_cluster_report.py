@@ -37,7 +37,7 @@ def _part(document, exit_code=0, stderr=""):
         ({"nodes": [{"id": 2, "error": None, "not_asked": "TLS"}]}, 0, "", "partial", ("2: TLS",)),
         ({"resources": []}, 0, "warning: ACLs hide topics\n", "partial", ("ACLs hide topics",)),
         ({"brokers": []}, 1, "", "partial", ("the command exited with 1",)),
-        (_NO_RESPONSE, 3, "No response.\n", "missing", ("No response.",)),
+        (_NO_RESPONSE, 3, "No response.\n", "missing", ("No response",)),
         (_HISTORY, 0, "", "complete", ()),
         (_HISTORY | {"omitted": {"earlier": 2}}, 0, "", "partial", ("left out 2 earlier changes",)),
         (_HISTORY | {"history_start": {"offset": 7, "time_ms": 4}}, 0, "", "complete", ()),
@@ -133,7 +133,7 @@ def test_a_silent_broker_costs_only_its_own_configs(commands, tmp_path):
     text = _report(tmp_path / "text.zip").checked().out
 
     assert not report["complete"]
-    assert _incomplete(report) == {"configs-broker-102": ["No response."]}
+    assert _incomplete(report) == {"configs-broker-102": ["No response"]}
     assert "configs-broker-101.json" in [part["file"] for part in report["parts"]]
     assert "The report is incomplete: 1 of its 11 parts" in text
     assert "names and addresses" in " ".join(text.split())

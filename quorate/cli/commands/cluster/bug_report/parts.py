@@ -114,7 +114,8 @@ def _errors(value: Any) -> Iterator[str]:
 def _error_text(error: Any) -> str:
     if not isinstance(error, dict):
         return str(error)
-    return " ".join(str(error[key]) for key in ("what", "why", "code", "message") if error.get(key))
+    keys = ("what", "why", "what_to_do", "code", "message")
+    return "; ".join(str(error[key]).rstrip(".") for key in keys if error.get(key))
 
 
 def _history_gaps(document: dict[str, Any]) -> Iterator[str]:
