@@ -12,7 +12,7 @@ the median of the rounds, and includes the start of the process.
 import argparse
 import pathlib
 import statistics
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import trio
@@ -70,6 +70,13 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--partitions", type=count, nargs="+", default=[20_000, 200_000], help="the sizes (20000 200000)"
     )
+    parser.add_argument(
+        "--only",
+        nargs="+",
+        choices=_LIVE,
+        metavar="COMMAND",
+        help="only these commands that ask the controller",
+    )
     add_times(parser, default=3, what="the number of rounds")
     add_sides(parser, peer=_KAFKA)
     parser.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
@@ -79,27 +86,44 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     sides = side_commands(arguments.sides, peer=_KAFKA)
     programs = {name: program for name, program in sides.items() if program is not None}
     tool = None
-    if _KAFKA in sides:
+    if _KAFKA in sides and not arguments.only:
         tool = [java(), *_TOOL_FLAGS, "-cp", from_maven(arguments.kafka, with_tools=True), _DUMP_TOOL]
     sizes = {}
     for partitions in arguments.partitions:
         home = directory / str(partitions)
         home.mkdir()
-        rows, data = await _live(home, partitions, programs, arguments.times)
-        for name, line in _STORED.items():
-            rows[name] = await _medians(home, _lines(programs, line, data=data), arguments.times)
-        segment = _in_kafka_format(data, home / PARTITION)
-        lines = _lines(programs, "log dump {segment}", segment=segment)
-        if tool is not None:
-            lines[_KAFKA] = _fixed([*tool, "--cluster-metadata-decoder", "--files", str(segment)])
-        rows[_KAFKA_DUMP] = await _medians(home, lines, arguments.times)
+        rows, data = await _live(home, partitions, programs, arguments.times, arguments.only or _LIVE)
+        if not arguments.only:
+            rows |= await _stored(home, data, programs, arguments.times, tool)
         records = sum(batch.record_count for batch in LogFiles.at(data).batches())
         sizes[partitions] = {"records": records, "commands": rows}
     return {"sizes": sizes}
 
 
+async def _stored(
+    home: pathlib.Path,
+    data: pathlib.Path,
+    programs: Mapping[str, Sequence[str]],
+    times: int,
+    tool: list[str] | None,
+) -> Rows:
+    """Returns the figures of the commands that read a directory."""
+    rows = {
+        name: await _medians(home, _lines(programs, line, data=data), times) for name, line in _STORED.items()
+    }
+    segment = _in_kafka_format(data, home / PARTITION)
+    lines = _lines(programs, "log dump {segment}", segment=segment)
+    if tool is not None:
+        lines[_KAFKA] = _fixed([*tool, "--cluster-metadata-decoder", "--files", str(segment)])
+    return rows | {_KAFKA_DUMP: await _medians(home, lines, times)}
+
+
 async def _live(
-    home: pathlib.Path, partitions: int, programs: Mapping[str, Sequence[str]], times: int
+    home: pathlib.Path,
+    partitions: int,
+    programs: Mapping[str, Sequence[str]],
+    times: int,
+    names: Iterable[str],
 ) -> tuple[Rows, pathlib.Path]:
     """Returns the figures of the commands that ask a controller, and its directory."""
     rows: Rows = {}
@@ -111,8 +135,8 @@ async def _live(
             await cluster.measure(phase)
         servers = cluster.quorum.bootstrap_servers
         async with broker_ports_held(servers):
-            for name, rest in _LIVE.items():
-                lines = _lines(programs, f"{name} {rest} --bootstrap {servers}", topic=topic)
+            for name in names:
+                lines = _lines(programs, f"{name} {_LIVE[name]} --bootstrap {servers}", topic=topic)
                 rows[name] = await _medians(home, lines, times)
     return rows, cluster.quorum.node_directory(LEADER) / DATA
 
