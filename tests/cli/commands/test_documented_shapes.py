@@ -23,6 +23,7 @@ _LINES = {
     "topics list": "topics list",
     "topics create": "topics create --topic fresh --if-not-exists",
     "topics describe": "topics describe --topic shapes",
+    "topics sizes": "topics sizes",
     "topics alter": "topics alter --topic shapes --partitions 2 --validate-only",
     "topics delete": "topics delete --topic none --if-exists",
     "brokers list": "brokers list",

@@ -69,7 +69,8 @@ LIVE: Final = (
     Row("quotas list", "producer_byte_rate +123456", needs_broker=True),
     Row("quotas describe --user {name}", "123456", needs_broker=True),
     Row("brokers list", "101 .* unfenced .*\n102 .* unfenced", needs_broker=True),
-    Row("brokers describe --id 101", "101 .* unfenced +[1-9]", needs_broker=True),
+    Row("brokers describe --id 101", "101 .* unfenced +[1-9]"),
+    Row("topics sizes --broker 101", "on broker 101"),
     Row("brokers unregister --id 177", "BROKER_ID_NOT_REGISTERED", 1),
     Row(
         "partitions reassign generate --topics-to-move-json-file {dir}/topics.json --broker-list 102",

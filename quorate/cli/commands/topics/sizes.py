@@ -37,6 +37,12 @@ async def topic_sizes(
     tiered storage. If a broker or a log directory cannot be read, the command warns, and its sizes are lower bounds.
     It needs DESCRIBE on the cluster.
     """
+    await show_sizes(session, broker=broker, by=by, limit=limit)
+
+
+async def show_sizes(
+    session: CommandSession, *, broker: int | None = None, by: Unit = Unit.TOPIC, limit: int = _DEFAULT_LIMIT
+) -> None:
     reader = ClusterReader(session)
     listed = await reader.brokers()
     if broker is not None and broker not in listed.by_id:
