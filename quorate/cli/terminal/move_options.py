@@ -48,6 +48,10 @@ class MoveOptions(OptionGroup):
             help="Move replicas even to a broker that has rejected its dynamic configs.",
         ),
     ] = False
+    allow_full_disks: Annotated[
+        bool,
+        typer.Option("--allow-full-disks", help="Move replicas even if less than 5% of a disk stays free."),
+    ] = False
     state_file: Annotated[
         pathlib.Path | None,
         typer.Option(

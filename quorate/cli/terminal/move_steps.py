@@ -21,17 +21,20 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.make_command import confirm
+from quorate.cli.terminal.move_fills import fill_documents, fill_table, print_fills
 from quorate.cli.terminal.move_options import MoveOptions
 from quorate.cli.terminal.output import announce
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.path_checks import exists
 from quorate.metadata.printable import concatenated
 from quorate.procedures.replicas.checks import partition_names
+from quorate.procedures.replicas.fit import Capacity, Shortfall, overflow_warnings, plan_refusal
+from quorate.procedures.replicas.fit_reading import read_capacity
 from quorate.procedures.replicas.goals import Goal
 from quorate.procedures.replicas.permissions import read_permission_warnings
 from quorate.procedures.replicas.planning import Plan, Planner
 from quorate.procedures.replicas.progress import bytes_to_copy, duration_text, throttled_seconds
-from quorate.procedures.replicas.reading import read_sizes, require_applied_configs
+from quorate.procedures.replicas.reading import require_applied_configs
 from quorate.procedures.replicas.run import Mover
 from quorate.procedures.replicas.state import MoveState, StateFile, open_state, read_state
 
@@ -66,17 +69,25 @@ class MoveCommand:
             raise WrongUsage("--dry-run and --cancel exclude each other.")
         state = read_state(self.path, await self.session.cluster_id(), self.goal)
         self._apply_options(state)
-        plan = await self._mover().planner.plan(state, may_wait=False)
+        planner = self._mover().planner
+        plan = await planner.plan(state, may_wait=False)
         unplanned = {move.topic_partition for move in state.batch} - {
             move.topic_partition for move in plan.moves
         }
         started_moves = [move for move in state.batch if move.topic_partition in unplanned]
         plan = attrs.evolve(plan, moves=[*started_moves, *plan.moves])
         await self._check_permissions(state, plan)
+        capacity, shortfalls = await self._check_space(planner, state, plan)
+        if not shortfalls:
+            self._warn_of_first_batch(state, plan, capacity)
         if plan.moves or not plan.leaderless:
-            sizes = await read_sizes(self.session, plan.moves)
-            document = self._document("planned", state, plan) | {"bytes": bytes_to_copy(plan.moves, sizes)}
-            self.session.printer.show(document, *_plan_text(state, plan, sizes))
+            document = self._document("planned", state, plan) | {
+                "bytes": bytes_to_copy(plan.moves, capacity.sizes),
+                "disks": fill_documents(capacity.fills(plan.moves)),
+            }
+            self.session.printer.show(document, *_plan_text(state, plan, capacity))
+        if shortfalls:
+            raise plan_refusal(shortfalls)
         _refuse_leaderless(plan)
 
     async def cancel(self, *, may_have_ended: bool = False) -> None:
@@ -107,23 +118,29 @@ class MoveCommand:
             self._apply_options(state)
             is_resumed = state.has_changes and not state.has_ended
             batch_targets = {broker for move in state.batch for broker in move.receivers}
+            mover = self._mover()
 
             async def confirm_plan(plan: Plan) -> None:
                 await self._check_permissions(state, plan)
+                capacity, shortfalls = await self._check_space(mover.planner, state, plan)
                 # A script may resume without --yes, also with another --to or a state file that has no limits.
                 # But an empty broker that nobody has named may have been drained during the interruption.
                 may_refill = state.receivers is None and bool(plan.limits.empty_targets - batch_targets)
                 is_approved = yes or (is_resumed and not may_refill and not sys.stdin.isatty())
+                if is_approved or shortfalls:
+                    print_fills(capacity.fills(plan.moves))
+                if shortfalls:
+                    raise plan_refusal(shortfalls)
                 if plan.moves and not is_approved:
-                    sizes = await read_sizes(self.session, plan.moves)
+                    self._warn_of_first_batch(state, plan, capacity)
                     async with same_topics(self.session, {move.topic for move in plan.moves}):
-                        confirm(_plan_text(state, plan, sizes), "Move these replicas?")
+                        confirm(_plan_text(state, plan, capacity), "Move these replicas?")
                 if once_confirmed is not None and not is_resumed:
                     await once_confirmed()
 
             if once_confirmed is not None and is_resumed:
                 await once_confirmed()
-            completed = await self._mover().run(file, confirm_plan)
+            completed = await mover.run(file, confirm_plan)
         if completed.leaderless and completed.moves:
             self.show_moved("incomplete", file.state, completed, "Others cannot move.")
         _refuse_leaderless(completed)
@@ -141,6 +158,30 @@ class MoveCommand:
         self.session.printer.warn(
             await read_permission_warnings(self.session, plan.moves, is_throttled=state.throttle is not None)
         )
+
+    async def _check_space(
+        self, planner: Planner, state: MoveState, plan: Plan
+    ) -> tuple[Capacity, list[Shortfall]]:
+        """Warns about the disks, and returns their numbers with the shortfalls that forbid the plan.
+
+        A plan that has been confirmed is only checked batch by batch, so that its throttle can always be changed.
+        """
+        capacity = await read_capacity(self.session, plan.moves, of_all_brokers=self.goal.evens_out_counts)
+        planner.warn_once(capacity.unknown_warnings(plan.moves))
+        if self.goal.evens_out_counts:
+            planner.warn_once(capacity.fuller_warnings(plan.moves))
+        shortfalls = capacity.plan_shortfalls(plan.moves)
+        if state.allows_full_disks or state.limits is not None:
+            planner.warn_once(overflow_warnings(shortfalls))
+            return capacity, []
+        return capacity, shortfalls
+
+    def _warn_of_first_batch(self, state: MoveState, plan: Plan, capacity: Capacity) -> None:
+        if not (state.allows_full_disks or state.batch):
+            self.session.printer.warn([
+                f"the {self.goal.noun} will stop before its first batch: {shortfall.text}"
+                for shortfall in capacity.batch_shortfalls(plan.moves[: self.options.batch_size])
+            ])  # fmt: skip
 
     def _mover(self) -> Mover:
         options = self.options
@@ -160,6 +201,8 @@ class MoveCommand:
         previous_receivers = state.receivers
         if self.options.disable_rack_aware:
             state.is_rack_aware = False
+        if self.options.allow_full_disks:
+            state.allows_full_disks = True
         if self.options.throttle is not None:
             state.throttle = self.options.throttle
         if self.options.to is not None:
@@ -223,8 +266,8 @@ def _refuse_leaderless(plan: Plan) -> None:
         )
 
 
-def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[TopicPartition, int]) -> list[str | Table]:
-    moves = plan.moves
+def _plan_text(state: MoveState, plan: Plan, capacity: Capacity) -> list[str | Table]:
+    moves, sizes = plan.moves, capacity.sizes
     rows = [
         (
             f"{move.topic}-{move.partition}",
@@ -239,6 +282,8 @@ def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[TopicPartition, int]
     losses = Counter(broker for move in moves for broker in move.before if broker not in move.after)
     for verb, counts in (("gets", gains), ("loses", losses)):
         text += [f"Broker {id} {verb} {plural(count, 'replica')}." for id, count in sorted(counts.items())]
+    if fills := capacity.fills(moves):
+        text.append(fill_table(fills))
     if plan.leaderless:
         text.append(f"These partitions have no leader and cannot move: {partition_names(plan.leaderless)}.")
     total = bytes_to_copy(moves, sizes)

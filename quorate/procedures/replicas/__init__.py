@@ -7,6 +7,7 @@ plan, planner/      choose the moves; `checks` says what forbids one
 goals               a drain, a replication factor or a balance, as the engine sees them
 racks               refuses incomplete rack information, and warns of unused or small racks
 planning            plans on a running cluster, within the `limits` of the confirmed plan
+fit, fit_reading    whether the copies fit on the receivers' disks
 progress            the remaining bytes and time
 log_dirs            compares the log directories of a plan file with those of the brokers
 run                 the engine: moves one batch after the other, resumes and cancels

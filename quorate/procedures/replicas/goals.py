@@ -21,6 +21,8 @@ class Goal(abc.ABC):
     elects_leaders: ClassVar[bool] = False
     follows_new_partitions: ClassVar[bool] = True
     """Whether the command plans again after it has completed a plan."""
+    evens_out_counts: ClassVar[bool] = False
+    """Whether its only purpose is even replica counts, for which it may undo a balance by size."""
 
     @property
     @abc.abstractmethod
@@ -105,6 +107,7 @@ class Rebalance(Goal):
     noun: ClassVar[str] = "rebalance"
     elects_leaders: ClassVar[bool] = True
     follows_new_partitions: ClassVar[bool] = False
+    evens_out_counts: ClassVar[bool] = True
     topics: frozenset[str] | None
 
     @property

@@ -77,7 +77,7 @@ class Planner:
                 await self._wait_for_targets(limits.targets, _TARGET_WAIT_S if may_wait else 0)
                 reading = await read_cluster(self.session)
             limits.resample(reading.view, limits.targets)
-        self._warn_once(reading.doubts)
+        self.warn_once(reading.doubts)
         view = await with_min_isr(self.session, reading, self.goal.shrinking_topics(reading.view))
         ongoing = reading.replicas.ongoing
         others = ongoing.keys() - {move.topic_partition for move in state.batch if is_ongoing(move, ongoing)}
@@ -98,7 +98,7 @@ class Planner:
             self.session, ((move.topic, len(move.after), len(move.before)) for move in moves)
         )
         await self.check_receivers({broker for move in moves for broker in move.receivers})
-        self._warn_once(await read_outage_warnings(self.session, reading, moves))
+        self.warn_once(await read_outage_warnings(self.session, reading, moves))
         self._warn_of_plan(view, state, moves, others)
         limits = limits or PlanLimits.of(view, moves)
         leaderless = [
@@ -225,13 +225,13 @@ class Planner:
     def _warn_of_plan(
         self, view: View, state: MoveState, moves: Sequence[Move], others: Collection[TopicPartition]
     ) -> None:
-        self._warn_once(checks.lag_warnings(view, moves))
+        self.warn_once(checks.lag_warnings(view, moves))
         if others and not moves:
-            self._warn_once([f"another command is still moving {partition_names(sorted(others))}"])
-        self._warn_once(checks.rack_warnings(moves, view.racks))
+            self.warn_once([f"another command is still moving {partition_names(sorted(others))}"])
+        self.warn_once(checks.rack_warnings(moves, view.racks))
         if state.is_rack_aware:
-            self._warn_once(racks.unused_rack_warnings(view, moves) + racks.overload_warnings(view, moves))
-        self._warn_once(self.goal.warnings(view, moves, state.receivers))
+            self.warn_once(racks.unused_rack_warnings(view, moves) + racks.overload_warnings(view, moves))
+        self.warn_once(self.goal.warnings(view, moves, state.receivers))
 
     def _planning_view(
         self, view: View, immovable: Collection[TopicPartition], *, is_rack_aware: bool
@@ -265,7 +265,7 @@ class Planner:
                 remedy=f"{_WAIT_REMEDY}. If an interrupted {self.goal.noun} began that, name its --state-file",
             )
 
-    def _warn_once(self, warnings: Sequence[str]) -> None:
+    def warn_once(self, warnings: Sequence[str]) -> None:
         self.session.reporter.warn([warning for warning in warnings if warning not in self._warned])
         self._warned.update(warnings)
 

@@ -193,14 +193,14 @@ def shrinking_topics(moves: Iterable[Move]) -> set[str]:
 async def read_sizes(session: Session, moves: Iterable[Move]) -> dict[TopicPartition, int]:
     """Returns the size of the largest replica of each partition to be copied, where a broker tells it."""
     copied = [move for move in moves if move.receivers]
-    return _source_sizes(copied, await _read_log_dirs(session, {id for move in copied for id in move.before}))
+    return source_sizes(copied, await _read_log_dirs(session, {id for move in copied for id in move.before}))
 
 
 async def read_lag(session: Session, moves: Iterable[Move]) -> int | None:
     """Returns the bytes that the new replicas of these moves still lack, or None if a size is unknown."""
     copied = [move for move in moves if move.receivers]
     disks = await _read_log_dirs(session, {id for move in copied for id in (*move.before, *move.after)})
-    sizes = _source_sizes(copied, disks)
+    sizes = source_sizes(copied, disks)
     lag = 0
     for move in copied:
         for id in move.receivers:
@@ -215,7 +215,7 @@ async def _read_log_dirs(session: Session, brokers: set[int]) -> dict[int, Disks
     return await read_disks(session, {id: running[id] for id in brokers & running.keys()}, with_replicas=True)
 
 
-def _source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[TopicPartition, int]:
+def source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[TopicPartition, int]:
     sizes: dict[TopicPartition, int] = {}
     for move in copied:
         reported = [

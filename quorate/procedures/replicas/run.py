@@ -21,17 +21,19 @@ from quorate.admin.client.reader import read_partitions
 from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
-from quorate.admin.text.wording import plural
+from quorate.admin.text.wording import node_names, plural
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
 from quorate.network.cluster_client import NoResponse
 from quorate.procedures.replicas.checks import (
     partition_names,
 )
+from quorate.procedures.replicas.fit import NoRoom, batch_refusal
+from quorate.procedures.replicas.fit_reading import read_batch_capacity
 from quorate.procedures.replicas.goals import Goal
 from quorate.procedures.replicas.limits import PlanLimits, outside_plan
 from quorate.procedures.replicas.planning import Plan, Planner
-from quorate.procedures.replicas.progress import Progress
+from quorate.procedures.replicas.progress import Progress, duration_text
 from quorate.procedures.replicas.reading import (
     read_lag,
     read_sizes,
@@ -46,6 +48,9 @@ _LONGEST_PAUSE_S: Final = 2.0
 _REPORT_EVERY_S: Final = 30.0
 _THROTTLE_CHECK_S: Final = 5.0
 _MAX_PLANS: Final = 100
+_DELETION_WAIT_S: Final = 120.0
+"""Twice the default of `log.segment.delete.delay.ms`, after which a broker deletes a replica that has left."""
+_DELETION_POLL_S: Final = 5.0
 
 
 @attrs.frozen(kw_only=True)
@@ -84,12 +89,16 @@ class Mover:
                 await confirm(plan)
                 state.limits, state.has_ended = plan.limits, False
             plan = await self._reach_goal(file, throttle, plan, completed)
-        except Refused:
+        except Refused as refusal:
+            has_begun = state.limits is not None or state.has_changes
             if not await self._ongoing_moves(state):
                 try:
                     await self._remove_throttle(file, throttle)
                 except Refused as leftover:  # it must not hide why the move has stopped
                     self.session.reporter.warn([str(leftover)])
+                else:
+                    if has_begun and isinstance(refusal, NoRoom):
+                        self._keep_for_resuming(file)
             raise
         await self._remove_throttle(file, throttle)
         return Plan(moves=completed, leaderless=plan.leaderless)
@@ -137,9 +146,7 @@ class Mover:
         for first in range(0, len(plan.moves), self.batch_size):
             planned = plan.moves[first : first + self.batch_size]
             progress.start_batch(planned)
-            batch = await self.planner.check_batch(
-                planned, plan.limits, is_rack_aware=file.state.is_rack_aware
-            )
+            batch = await self._next_batch(file.state, planned, plan.limits, completed)
             if batch:
                 completed += await self._move_batch(file, throttle, batch, plan.limits, progress)
                 estimate = progress.after_batch(trio.current_time())
@@ -147,6 +154,47 @@ class Mover:
         if len(completed) < total:
             await trio.sleep(_LONGEST_PAUSE_S)  # the next plan could be as stale as this one
         return len(completed) == total
+
+    async def _next_batch(
+        self, state: MoveState, planned: Sequence[Move], limits: PlanLimits, completed: Sequence[Move]
+    ) -> list[Move]:
+        """Returns the moves that are still valid, once they fit on the receivers' disks.
+
+        Raises:
+            NoRoom: they do not fit, even after the brokers had time to delete the replicas that have left.
+        """
+        deadline_s = None
+        while True:
+            batch = await self.planner.check_batch(planned, limits, is_rack_aware=state.is_rack_aware)
+            if state.allows_full_disks:
+                return batch
+            capacity = await read_batch_capacity(self.session, batch)
+            self.planner.warn_once(capacity.unknown_warnings(batch))
+            if not (shortfalls := capacity.batch_shortfalls(batch)):
+                return batch
+            short = {shortfall.broker for shortfall in shortfalls}
+            deleting = {id for move in completed for id in move.before if id not in move.after}
+            if deadline_s is None and short <= deleting:
+                deadline_s = trio.current_time() + _DELETION_WAIT_S
+                self.report(
+                    f"The next batch does not fit yet. Waiting up to {duration_text(_DELETION_WAIT_S)} for "
+                    f"{node_names('broker', short)} to delete the replicas that have left."
+                )
+            if deadline_s is None or trio.current_time() >= deadline_s:
+                raise batch_refusal(self.goal.noun, shortfalls)
+            await trio.sleep(_DELETION_POLL_S)
+
+    def _keep_for_resuming(self, file: StateFile) -> None:
+        """Saves the options of a move that has stopped for lack of space, and says what became of its throttle."""
+        if file.state.throttle is None:
+            self.report(f"No partition is moving, and the {self.goal.noun} had no throttle.")
+        else:
+            self.report(
+                f"No partition is moving, and the throttle is removed. A resumed {self.goal.noun} sets it again."
+            )
+        if file.state.has_choices:
+            file.save()
+            self.report(f"{file.path.absolute()} keeps the options for resuming. --cancel deletes it.")
 
     async def _move_batch(
         self, file: StateFile, throttle: Throttle, batch: list[Move], limits: PlanLimits, progress: Progress

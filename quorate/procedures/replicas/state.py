@@ -24,6 +24,7 @@ from quorate.metadata.bounded_json import check_readable, read_json
 from quorate.metadata.command_errors import Refused, TimedOut
 from quorate.metadata.files import USER_FILES, replace_file
 from quorate.metadata.path_checks import is_dir
+from quorate.procedures.replicas.fit import NoRoom
 from quorate.procedures.replicas.goals import Drain, Goal
 from quorate.procedures.replicas.limits import PlanLimits
 from quorate.procedures.replicas.view import Move
@@ -39,6 +40,7 @@ _ADDED_MEMBERS: Final[dict[str, Any]] = {
     "is_rack_aware": True,
     "limits": None,
     "has_ended": False,
+    "allows_full_disks": False,
 }
 """The defaults of the members that earlier releases did not write."""
 
@@ -92,6 +94,13 @@ class MoveState:
     """The limits of the confirmed plan. Releases up to 0.5.0 did not store them."""
     has_ended: bool = False
     """The plan was completed, cancelled or given up, so only rates are left to restore."""
+    allows_full_disks: bool = False
+    """The operator has overridden the check of the receivers' free space."""
+
+    @property
+    def has_choices(self) -> bool:
+        """Whether a resumed command needs options from this state."""
+        return self.receivers is not None or self.throttle is not None or self.allows_full_disks
 
     @property
     def has_changes(self) -> bool:
@@ -198,7 +207,8 @@ def _marker(path: pathlib.Path) -> pathlib.Path:
 def open_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> Iterator[StateFile]:
     """Yields the state of an interrupted command, or a new one. The file is removed once nothing is left to undo.
 
-    After an interruption between two batches it stays, if the next command needs its receivers or its throttle.
+    After an interruption between two batches, or a stop for lack of disk space, it stays if the next command needs
+    its options.
 
     Raises:
         Refused: the file is in use, unreadable, or of another command.
@@ -209,8 +219,8 @@ def open_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> Iterat
         try:
             yield StateFile(path, state)
         except BaseException as error:
-            has_choices = state.receivers is not None or state.throttle is not None
-            keeps_choices = has_choices and not isinstance(error, Refused)
+            can_resume = isinstance(error, NoRoom) or not isinstance(error, Refused)
+            keeps_choices = state.has_choices and can_resume
             raise
         finally:
             if not (state.has_changes or keeps_choices):
@@ -296,6 +306,7 @@ def _parse(document: Any) -> MoveState:
         is_rack_aware=member("is_rack_aware", bool),
         limits=None if limits is None else _parse_limits(limits),
         has_ended=member("has_ended", bool),
+        allows_full_disks=member("allows_full_disks", bool),
     )
 
 

@@ -27,6 +27,7 @@ from tests.procedures.replicas.fake_volumes import Volume, describe_volumes
 from tests.procedures.replicas.partition_logs import PartitionLog, respond
 
 REPLICA_BYTES = 700
+_AMPLE = Volume(total=10**15)
 _LAG = 2
 """Reads show the image of so many requests ago."""
 
@@ -55,7 +56,7 @@ class LaggingCluster:
     sizes: dict[tuple[str, int], int] = attrs.Factory(dict)
     """The size of each partition that does not have `REPLICA_BYTES`."""
     volumes: dict[int, Sequence[Volume]] = attrs.Factory(dict)
-    """The brokers that report their space. It follows the replicas that they hold."""
+    """The volumes of the brokers that do not have ample space. It follows the replicas that they hold."""
     empty_directories: Collection[str] = ()
     reports: list[str] = attrs.Factory(list)
     requests: int = 0
@@ -248,9 +249,10 @@ class LaggingCluster:
         is_cordoned = self.state.broker(broker).is_fully_cordoned
         if broker in self.volumes:
             return describe_volumes(self.volumes[broker], sizes, request, is_cordoned=is_cordoned)
-        listed = sizes if request.topics is None else {}
-        (found,) = describe_volumes([Volume()], listed, request, is_cordoned=is_cordoned).results
-        empty = (log_dirs.DescribeLogDirsResult(log_dir=path) for path in self.empty_directories)
+        (found,) = describe_volumes([_AMPLE], sizes, request, is_cordoned=is_cordoned).results
+        empty = (
+            attrs.evolve(found, log_dir=path, topics=(), is_cordoned=False) for path in self.empty_directories
+        )
         return log_dirs.DescribeLogDirsResponse(results=(found, *empty))
 
     def _reassignments(self) -> Any:

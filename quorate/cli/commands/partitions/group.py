@@ -45,6 +45,7 @@ from quorate.cli.commands.partitions.recover import recover
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.command_line import related
 from quorate.cli.terminal.impact import DryRunOption, show_dry_run, show_impact
+from quorate.cli.terminal.move_fills import review_file_plan
 from quorate.cli.terminal.move_options import ThrottleOption
 from quorate.cli.terminal.options import YesOption, command_group
 from quorate.cli.terminal.output import announce
@@ -150,6 +151,7 @@ async def generate(
     if not disable_rack_aware:
         require_racks(reading.view, brokers)
     moves = plan_onto(reading.view, topics, brokers, rack_aware=not disable_rack_aware)
+    session.printer.warn(await review_file_plan(session, moves))
     current = {
         topic_partition: reading.replicas.origin(topic_partition) for topic_partition in topic_partitions
     }
@@ -259,6 +261,7 @@ async def _start(
     )
     warnings = await _move_warnings(session, reading, requested)
     warnings += await read_permission_warnings(session, moves, is_throttled=throttle is not None)
+    warnings += await review_file_plan(session, moves)
     if dry_run:
         targets = [
             f"move {move.topic}-{move.partition} from {_ids(move.before)} to {_ids(move.after)}"
