@@ -27,12 +27,15 @@ class NoNamespaceError(Exception):
     """This machine does not allow a namespace, or lacks a program. The message says which."""
 
 
-def namespace_prefix(probe: tuple[str, ...] = ("true",)) -> list[str]:
-    """Returns the arguments that put a command into a new namespace. The command `probe` must succeed in one."""
+def namespace_prefix(probe: tuple[str, ...] = ("true",), options: tuple[str, ...] = ()) -> list[str]:
+    """Returns the arguments that put a command into a new namespace.
+
+    The command `probe` must succeed in one. `options` are for `unshare`.
+    """
     if not shutil.which("unshare"):
         raise NoNamespaceError("unshare is not installed")
     user = [] if os.geteuid() == 0 else ["--map-root-user"]
-    prefix = ["unshare", "--net", *user, "sh", "-c", _SETUP, "sh"]
+    prefix = ["unshare", "--net", *options, *user, "sh", "-c", _SETUP, "sh"]
     done = subprocess.run([*prefix, *probe], capture_output=True, text=True, timeout=60, check=False)
     if done.returncode != 0:
         raise NoNamespaceError(done.stderr.strip())
@@ -68,7 +71,12 @@ def restart_in_own_namespace() -> None:
     os.execvp(prefix[0], [*prefix, sys.executable, *sys.orig_argv[1:]])
 
 
-def in_own_namespace(test: Callable[..., Any]) -> Callable[..., Any]:
+def with_own_mounts(test: Callable[..., Any]) -> Callable[..., Any]:
+    """Decorates a test like `in_own_namespace`. Only the test sees what it mounts, and that ends with it."""
+    return in_own_namespace(test, unshare_options=("--mount",))
+
+
+def in_own_namespace(test: Callable[..., Any], unshare_options: tuple[str, ...] = ()) -> Callable[..., Any]:
     """Decorates a test that needs a `Firewall`, so that a second pytest runs it in a new namespace.
 
     Its fixtures are set up outside too, and first, so they can download what it needs.
@@ -79,7 +87,7 @@ def in_own_namespace(test: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(test)
     def run_inside(request, tmp_path, **_: object) -> None:
         try:
-            prefix = namespace_prefix(_FIREWALL_PROBE)
+            prefix = namespace_prefix(_FIREWALL_PROBE, unshare_options)
         except NoNamespaceError as error:
             skip(f"it needs a network namespace and nftables: {error}")
         options = ("-qs", "-p", "no:cacheprovider", f"--basetemp={tmp_path / 'inside'}")

@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.admin.text.wording import plural
+from quorate.admin.text.wording import byte_size, plural
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.printable import Lines
 from quorate.procedures.replicas.view import Move
@@ -66,10 +66,10 @@ class Shortfall:
 
     @property
     def text(self) -> str:
-        holder = "its fullest uncordoned log directory has" if self.in_fullest_directory else "has"
+        where = " in its fullest uncordoned log directory" if self.in_fullest_directory else ""
         return (
-            f"broker {self.broker} needs {plural(self.needed, 'byte')}, but {holder} room for {self.room:,} "
-            f"if {RESERVE_PERCENT}% stays free"
+            f"broker {self.broker} would get {byte_size(self.needed)}, which is "
+            f"{byte_size(self.needed - self.room)} more than fits{where} if {RESERVE_PERCENT}% stays free"
         )
 
 

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
+from quorate.admin.client.broker_kinds import read_lightweight
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
@@ -23,7 +24,7 @@ async def read_capacity(session: Session, moves: Sequence[Move], *, of_all_broke
     if of_all_brokers:
         ids.update(listed.running)
     disks = await read_volumes(session, _addresses(listed, ids), with_replicas=True)
-    return Capacity(sizes=source_sizes(changing, disks), brokers=_storages(listed, ids, disks))
+    return Capacity(sizes=source_sizes(changing, disks), brokers=await _storages(session, listed, ids, disks))
 
 
 async def read_batch_capacity(session: Session, batch: Sequence[Move]) -> Capacity:
@@ -39,15 +40,19 @@ async def read_batch_capacity(session: Session, batch: Sequence[Move]) -> Capaci
     sources = await read_replica_sizes(session, _addresses(listed, held), held)
     receivers = {id for move in copied for id in move.receivers}
     disks = await read_volumes(session, _addresses(listed, receivers))
-    return Capacity(sizes=source_sizes(copied, sources), brokers=_storages(listed, receivers, disks))
+    return Capacity(
+        sizes=source_sizes(copied, sources), brokers=await _storages(session, listed, receivers, disks)
+    )
 
 
 def _addresses(listed: BrokerList, ids: Collection[int]) -> dict[int, Address]:
     return {id: address for id, address in listed.running_with_data.items() if id in ids}
 
 
-def _storages(listed: BrokerList, ids: set[int], disks: Mapping[int, Disks]) -> dict[int, Storage]:
-    lightweight = {id for id, broker in listed.by_id.items() if broker.kind == "lightweight"}
+async def _storages(
+    session: Session, listed: BrokerList, ids: set[int], disks: Mapping[int, Disks]
+) -> dict[int, Storage]:
+    lightweight = await read_lightweight(session, listed, _addresses(listed, ids))
     absent = Disks(why_incomplete="it is not running, or not listed")
     return {id: _storage(disks.get(id, absent)) for id in ids - lightweight}
 

@@ -92,7 +92,7 @@ async def test_a_plan_must_leave_five_percent_free(autojump_clock, make, goal, c
     for options in ({"dry_run": True}, {"yes": False}, {"throttle": 100, "batch_size": 1}):
         with pytest.raises(NoRoom, match="The plan does not fit") as refusal:
             await run(cluster, goal, **options)
-        assert refusal.value.why == "broker 2 needs 1,400 bytes, but has room for 1,399 if 5% stays free"
+        assert refusal.value.why == "broker 2 would get 1.4 KiB, which is 1 B more than fits if 5% stays free"
         assert "--allow-full-disks" in refusal.value.remedy
     assert (replicas(cluster), cluster.configs(), cluster.state_file.exists()) == ([(1,), (1,)], {}, False)
 
@@ -123,7 +123,7 @@ async def test_the_override_warns_and_is_kept_for_a_resumed_move(autojump_clock,
     once_a_batch_starts(cluster, kill)
     with pytest.raises(Killed):
         await run(cluster, allow_full_disks=True, batch_size=1)
-    assert "may fill up and go offline: broker 2 needs 1,400 bytes" in disk_warnings(cluster)[0]
+    assert "may fill up and go offline: broker 2 would get 1.4 KiB" in disk_warnings(cluster)[0]
     await run(cluster)
     assert replicas(cluster) == [(2,), (2,)]
     assert not cluster.state_file.exists()
@@ -182,7 +182,7 @@ async def test_a_batch_must_fit_the_fullest_directory(autojump_clock, make):
     cluster = make([[1], [1]], with_room(5_000), with_room(REPLICA_BYTES, path="/small"))
     await run(cluster, dry_run=True)
     assert "will stop before its first batch" in disk_warnings(cluster)[0]
-    with pytest.raises(NoRoom, match="its fullest uncordoned log directory has room for 700"):
+    with pytest.raises(NoRoom, match="700 B more than fits in its fullest uncordoned log directory"):
         await run(cluster)
     assert replicas(cluster) == [(1,), (1,)]
     await run(cluster, batch_size=1)
@@ -201,7 +201,7 @@ async def test_a_directory_that_takes_no_replicas_neither_blocks_nor_helps(autoj
 
 async def test_two_directories_on_one_volume_count_once(autojump_clock, make):
     cluster = make([[1]], with_room(400), with_room(400, path="/other"))
-    with pytest.raises(NoRoom, match="has room for 400"):
+    with pytest.raises(NoRoom, match="300 B more than fits"):
         await run(cluster, dry_run=True)
     cluster.volumes[2] = [with_room(400), with_room(300, path="/other")]
     await run(cluster, dry_run=True)
