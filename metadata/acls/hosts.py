@@ -62,6 +62,18 @@ def _network(host: str) -> tuple[int, int, int] | None:
     return parsed.version, parsed.max_prefixlen, int(parsed)
 
 
+def sample_addresses(hosts: Iterable[str]) -> list[str]:
+    """Returns an address for each combination of these hosts that a client can match.
+
+    The hosts cut the addresses into ranges, and these are the first addresses of the ranges.
+    """
+    starts = {(4, 0), (6, 0)}
+    for version, length, prefix in filter(None, map(_network, hosts)):
+        bits = 32 if version == 4 else 128
+        starts |= {(version, (number << bits - length) % 2**bits) for number in (prefix, prefix + 1)}
+    return [str(IPv4Address(start) if version == 4 else IPv6Address(start)) for version, start in sorted(starts)]
+
+
 def unmatched_host_warnings(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:
     """Yields warnings about ACLs whose host matches no client. `at_most` limits the hosts listed in one warning."""
     hosts: dict[int, set[str]] = {Permission.DENY: set(), Permission.ALLOW: set()}
