@@ -71,7 +71,9 @@ def sample_addresses(hosts: Iterable[str]) -> list[str]:
     for version, length, prefix in filter(None, map(_network, hosts)):
         bits = 32 if version == 4 else 128
         starts |= {(version, (number << bits - length) % 2**bits) for number in (prefix, prefix + 1)}
-    return [str(IPv4Address(start) if version == 4 else IPv6Address(start)) for version, start in sorted(starts)]
+    return [
+        str(IPv4Address(start) if version == 4 else IPv6Address(start)) for version, start in sorted(starts)
+    ]
 
 
 def unmatched_host_warnings(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:

@@ -47,7 +47,7 @@ _SECTIONS: Final = {
         _group("partitions", "Reassign partitions and elect leaders."),
         _group("configs", "Describe and alter dynamic configs."),
         _group("guardrails", "Protect topics, set limits and mark brokers."),
-        _group("acls", "List, add and remove ACLs."),
+        _group("acls", "List, check, add and remove ACLs."),
         _group("quotas", "Describe and alter client quotas."),
         _group("users", "Manage SCRAM credentials."),
         _group("tokens", "Create, renew, expire and describe delegation tokens."),

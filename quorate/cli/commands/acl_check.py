@@ -10,25 +10,27 @@ import typer
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.acl_text import acl_document, acl_sentence, operation_name
 from quorate.admin.text.wording import plural
-from quorate.cli.terminal.acl_options import ResourceOptions, Target, required_targets, resource_operations, targets_of
+from quorate.cli.terminal.acl_options import (
+    ResourceOptions,
+    Target,
+    required_targets,
+    resource_operations,
+    targets_of,
+)
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.command_line import related
 from quorate.cli.terminal.make_command import OptionGroup
-from quorate.metadata.acls.permissions import SUPPORTED_OPERATIONS, WILDCARD, WILDCARD_PRINCIPAL, Operation, Resource
+from quorate.metadata.acls.permissions import (
+    SUPPORTED_OPERATIONS,
+    WILDCARD,
+    WILDCARD_PRINCIPAL,
+    Operation,
+    Resource,
+)
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage, option_value
 lazy from quorate.procedures.access.reading import read_check
 lazy from quorate.procedures.access.verdicts import AccessCheck, Answer, Cause, Reason, Right, Verdict
 
-_ALL_OPERATIONS: Final = {
-    Resource.GROUP: (
-        Operation.READ, Operation.DELETE, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS, Operation.ALTER_CONFIGS,
-    ),
-    Resource.TRANSACTIONAL_ID: (Operation.WRITE, Operation.DESCRIBE, Operation.TWO_PHASE_COMMIT),
-    Resource.DELEGATION_TOKEN: (Operation.DESCRIBE,),
-    Resource.USER: (Operation.CREATE_TOKENS, Operation.DESCRIBE_TOKENS),
-    **SUPPORTED_OPERATIONS,
-}  # fmt: skip
-"""What All stands for. No request needs All itself."""
 _VERDICT_TEXTS: Final = {
     "denied-unless-super-user": "denied, unless this principal is a super user",
     "differs": "allowed only by some nodes",
@@ -42,7 +44,9 @@ class _Operations(OptionGroup):
 
     operation: Annotated[
         list[str] | None,
-        typer.Option("--operation", metavar="OPERATION", help="Read, Write, Describe, …; comma-separated or repeated."),
+        typer.Option(
+            "--operation", metavar="OPERATION", help="Read, Write, Describe, …; comma-separated or repeated."
+        ),
     ] = None
     producer: Annotated[
         bool, typer.Option("--producer", help="Check the operations that `acls add --producer` allows.")
@@ -59,12 +63,14 @@ class _Operations(OptionGroup):
 async def check_acls(
     session: CommandSession,
     principal: Annotated[
-        str, typer.Option("--principal", metavar="TYPE:NAME", help="The client's principal, such as User:alice.")
+        str,
+        typer.Option("--principal", metavar="TYPE:NAME", help="The client's principal, such as User:alice."),
     ],
     resources: ResourceOptions,
     operations: _Operations,
     host: Annotated[
-        str | None, typer.Option("--host", metavar="HOST", help="The client's IP address, as the brokers see it.")
+        str | None,
+        typer.Option("--host", metavar="HOST", help="The client's IP address, as the brokers see it."),
     ] = None,
 ) -> None:
     """Says whether a principal may do something, and why.
@@ -100,7 +106,9 @@ def _rights(resources: ResourceOptions, operations: _Operations) -> list[Right]:
     targets = required_targets([each for target in targets_of(resources) for each in target.as_added()])
     remedy = "give the full name that the client uses; the ACLs on its prefixes and on * count too"
     if resources.resource_pattern_type.lower() != "literal":
-        raise WrongUsage("Invalid --resource-pattern-type.", why="a check is for single resources", remedy=remedy)
+        raise WrongUsage(
+            "Invalid --resource-pattern-type.", why="a check is for single resources", remedy=remedy
+        )
     for target in targets:
         if target.name == WILDCARD:
             option = value_warnings.resource_option(target.type)
@@ -108,7 +116,7 @@ def _rights(resources: ResourceOptions, operations: _Operations) -> list[Right]:
     rights = (
         Right(operation, target.type, target.name)
         for target, named in resource_operations(targets, operations)
-        for operation in (_ALL_OPERATIONS[target.type] if named is Operation.ALL else (named,))
+        for operation in (SUPPORTED_OPERATIONS[target.type] if named is Operation.ALL else (named,))
     )
     return list(dict.fromkeys(rights))
 

@@ -7,16 +7,24 @@ from typing import Annotated, Final
 import attrs
 import typer
 
+from quorate.admin.client.acls import describe_acls
 from quorate.admin.client.earlier_values import reading_earlier_values
 from quorate.admin.client.impact import Impact
-from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.client.session import Session
 from quorate.admin.text import near_acls, parsing, value_warnings
-from quorate.admin.text.acl_text import acl_document, acl_sentence, operation_name
+from quorate.admin.text.acl_text import acl_document, acl_sentence
 from quorate.admin.text.changes import Changed, after_write, change_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import first_names, plural
-from quorate.cli.terminal.acl_options import ResourceOptions, Target, targets_of
+from quorate.cli.commands.acl_check import check_acls
+from quorate.cli.terminal.acl_options import (
+    ResourceOptions,
+    Target,
+    required_targets,
+    resource_operations,
+    targets_of,
+)
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.given_values import is_empty, reject_empty
 from quorate.cli.terminal.impact import show_impact
@@ -28,8 +36,8 @@ from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.acls.permissions import (
     ANY,
-    CLUSTER_NAME,
     WILDCARD,
+    WILDCARD_PRINCIPAL,
     Acl,
     Operation,
     Pattern,
@@ -45,11 +53,10 @@ from quorate.metadata.protocol.acls import (
     CreateAclsRequest,
     DeleteAclsFilter,
     DeleteAclsRequest,
-    DescribeAclsRequest,
 )
 from quorate.metadata.topic_names import is_topic_name
 
-app = command_group("List, add and remove ACLs.")
+app = command_group("List, check, add and remove ACLs.")
 
 _TITLES: Final = ("RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "OPERATION", "PERMISSION")
 
@@ -119,13 +126,20 @@ async def list_acls(
     resources: ResourceOptions,
     principal: Annotated[
         list[str] | None,
-        typer.Option("--principal", metavar="TYPE:NAME", help="Only ACLs of this principal."),
+        typer.Option(
+            "--principal",
+            metavar="TYPE:NAME",
+            help="Only ACLs of this principal, and with the pattern type match also those of User:*.",
+        ),
     ] = None,
 ) -> None:
     """Lists all ACLs, or those that match the options."""
     targets = targets_of(resources)
     pattern = _pattern(resources.resource_pattern_type)
-    filters = list(_list_filters(targets, pattern, _principals("--principal", principal)))
+    principals = _principals("--principal", principal)
+    if principals and pattern == Pattern.MATCH:
+        principals.append(WILDCARD_PRINCIPAL)
+    filters = list(_list_filters(targets, pattern, principals))
     chosen, spared = await _as_stored(session, filters, latest=False)
     acls = await _describe_acls(session, [*chosen, *spared])
     session.printer.warn(unmatched_host_warnings(acls, at_most=len(acls)))
@@ -140,24 +154,7 @@ async def _describe_acls(
     session: Session, filters: Iterable[DeleteAclsFilter], *, latest: bool = False
 ) -> list[Acl]:
     """Returns the distinct ACLs that match the filters, in sorted order. `latest` prefers the active controller."""
-    send = session.write if latest else session.read
-    acls: dict[Acl, None] = {}
-    for acl_filter in filters:
-        response = await send(DescribeAclsRequest(**attrs.asdict(acl_filter)))
-        check_response("The ACLs were not listed.", response.error_code, response.error_message)
-        for resource in response.resources:
-            for entry in resource.acls:
-                acl = Acl(
-                    resource_type=resource.resource_type,
-                    resource_name=resource.resource_name,
-                    pattern_type=resource.pattern_type,
-                    principal=entry.principal,
-                    host=entry.host,
-                    operation=entry.operation,
-                    permission_type=entry.permission_type,
-                )
-                acls[acl] = None
-    return sorted(acls, key=attrs.astuple)
+    return await describe_acls(session.write if latest else session.read, filters)
 
 
 def _list_filters(
@@ -173,6 +170,9 @@ def _list_filters(
                 operation=ANY,
                 permission_type=ANY,
             )
+
+
+app.command("check")(check_acls)
 
 
 # --- add
@@ -209,8 +209,8 @@ async def add_acls(
             "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
         )
     named = (new for target in targets_of(resources) for new in _new_targets(target, pattern))
-    targets = _required(list(dict.fromkeys(named)))
-    rights = _resource_operations(targets, access)
+    targets = required_targets(list(dict.fromkeys(named)))
+    rights = resource_operations(targets, access)
     acls = _build_acls(rights, pattern, grantees)
     refuse_mistakes(
         "No ACL was added, because one would probably have no effect.",
@@ -298,7 +298,7 @@ async def remove_acls(
     command then fails if an ALLOW that `add` creates with these options remains.
     """
     pattern = _pattern(resources.resource_pattern_type)
-    targets = _required(targets_of(resources))
+    targets = required_targets(targets_of(resources))
     filters, spared_filters = await _as_stored(
         session, _removal_filters(targets, pattern, access), latest=True
     )
@@ -334,7 +334,7 @@ async def remove_acls(
 
 def _removal_filters(targets: Sequence[Target], pattern: int, access: _Access) -> list[DeleteAclsFilter]:
     if grantees := _grantees(access):
-        rights = _resource_operations(targets, access)
+        rights = resource_operations(targets, access)
         return [convert_acl(acl, DeleteAclsFilter) for acl in _build_acls(rights, pattern, grantees)]
     if access.operation or access.producer or access.consumer or access.idempotent:
         raise WrongUsage(
@@ -489,15 +489,6 @@ def _reject_blank_names(acl_filter: DeleteAclsFilter) -> None:
 # --- options
 
 
-def _required(targets: list[Target]) -> list[Target]:
-    if not targets:
-        raise WrongUsage(
-            "No resource given.",
-            remedy="add --topic NAME, --group NAME, --cluster, or --transactional-id ID",
-        )
-    return targets
-
-
 def _pattern(text: str) -> int:
     patterns = {"any": ANY} | {member.name.lower(): int(member) for member in Pattern}
     pattern = patterns.get(text.lower())
@@ -508,19 +499,6 @@ def _pattern(text: str) -> int:
             remedy=f"use one of {', '.join(patterns)}",
         )
     return pattern
-
-
-def _operation(text: str) -> Operation:
-    """Parses an operation in any spelling of Kafka's tools: DescribeConfigs, describe-configs, DESCRIBE_CONFIGS."""
-    operations = {member.name.replace("_", "").lower(): member for member in Operation}
-    operation = operations.get(text.replace("_", "").replace("-", "").lower())
-    if operation is None:
-        raise WrongUsage(
-            "Invalid --operation.",
-            why=f"{text!r} is not an operation",
-            remedy=f"use one of {', '.join(operation_name(member) for member in Operation)}",
-        )
-    return operation
 
 
 def _principals(option: str, texts: list[str] | None) -> list[str]:
@@ -551,49 +529,6 @@ def _grantees(access: _Access) -> list[tuple[Permission, str, str]]:
         for principal in principals
         for host in dict.fromkeys(hosts or (WILDCARD,))
     ]
-
-
-def _resource_operations(targets: Sequence[Target], access: _Access) -> list[tuple[Target, Operation]]:
-    """Returns each (resource, operation) that the options name. The default operation is All, as in Kafka."""
-    named = [_operation(text) for text in parsing.names(access.operation or ())]
-    producer, consumer = access.producer, access.consumer
-    if not (producer or consumer):
-        if access.idempotent:
-            raise WrongUsage("--idempotent requires --producer.", remedy="add --producer")
-        return [(target, operation) for target in targets for operation in named or (Operation.ALL,)]
-    if named:
-        raise WrongUsage("Invalid --operation.", why="--producer and --consumer imply their operations")
-    kinds = {target.type for target in targets}
-    _check_short_forms(kinds, producer=producer, consumer=consumer)
-    needed: list[tuple[Resource, Operation]] = []
-    if producer:
-        on_topic = (Operation.WRITE, Operation.DESCRIBE, Operation.CREATE)
-        needed += [(Resource.TOPIC, operation) for operation in on_topic]
-        needed += [
-            (Resource.TRANSACTIONAL_ID, operation) for operation in (Operation.WRITE, Operation.DESCRIBE)
-        ]
-    if consumer:
-        needed += [(Resource.TOPIC, operation) for operation in (Operation.READ, Operation.DESCRIBE)]
-        needed += [(Resource.GROUP, Operation.READ)]
-    rights = [(target, operation) for kind, operation in needed for target in targets if target.type is kind]
-    if access.idempotent:
-        rights.append((Target(Resource.CLUSTER, CLUSTER_NAME), Operation.IDEMPOTENT_WRITE))
-    return list(dict.fromkeys(rights))
-
-
-def _check_short_forms(kinds: set[Resource], *, producer: bool, consumer: bool) -> None:
-    if Resource.TOPIC not in kinds:
-        raise WrongUsage("No topic given.", remedy="add --topic NAME to --producer or --consumer")
-    if consumer and Resource.GROUP not in kinds:
-        raise WrongUsage("No group given.", remedy="add --group NAME to --consumer")
-    applicable = {Resource.TOPIC} | ({Resource.TRANSACTIONAL_ID} if producer else set())
-    applicable |= {Resource.GROUP} if consumer else set()
-    inapplicable = sorted(kind.name.lower().replace("_", "-") for kind in kinds - applicable)
-    if inapplicable:
-        raise WrongUsage(
-            f"Invalid --{inapplicable[0]}.",
-            why="--producer and --consumer do not use this resource",
-        )
 
 
 def _mistakes(

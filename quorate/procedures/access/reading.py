@@ -21,15 +21,17 @@ _SUPER_USERS: Final = "super.users"
 _ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"
 
 
-async def read_check(session: Session, principal: str, host: str | None, rights: Collection[Right]) -> AccessCheck:
+async def read_check(
+    session: Session, principal: str, host: str | None, rights: Collection[Right]
+) -> AccessCheck:
     """Reads what decides these rights. It warns of settings that it cannot read, and fails if it cannot read ACLs."""
     await session.cluster_id()  # a cluster that does not respond costs only one timeout
     reader = _SettingsReader(session)
-    nodes = Nodes(await reader.brokers(), await reader.controller())
+    brokers = await reader.brokers()
+    needs_controller = not brokers or any(right.is_forwarded for right in rights)
+    nodes = Nodes(brokers, await reader.controller() if needs_controller else {})
     acls = await _read_acls(session, reader.read, nodes, rights)
-    session.reporter.warn(reader.warnings["broker"])
-    if not nodes.brokers or any(right.is_forwarded for right in rights):
-        session.reporter.warn(reader.warnings["controller"])
+    session.reporter.warn(reader.warnings)
     return AccessCheck(principal, host, acls, nodes)
 
 
@@ -57,7 +59,9 @@ async def _read_acls(
     if "" not in classes:
         return await describe_acls(session.write, filters)
     # A node without an authorizer lists no ACLs.
-    address = next((address for address, node in read.items() if node.authorizer == STANDARD_AUTHORIZER), None)
+    address = next(
+        (address for address, node in read.items() if node.authorizer == STANDARD_AUTHORIZER), None
+    )
     if address is None:
         return []
 
@@ -73,7 +77,7 @@ class _SettingsReader:
     def __init__(self, session: Session) -> None:
         self._session = session
         self.read: dict[Address, Settings] = {}
-        self.warnings: dict[str, list[str]] = {"broker": [], "controller": []}
+        self.warnings: list[str] = []
 
     async def brokers(self) -> dict[int | None, Settings]:
         """Returns the settings of the unfenced brokers. The result is empty only if no broker is registered."""
@@ -84,21 +88,21 @@ class _SettingsReader:
                 return await self._ask("broker", addresses)
             listed = await reader.brokers()
         except REQUEST_ERRORS as error:
-            return self._not_found("broker", f"could not list the brokers: {error}")
+            return self._not_found(f"could not list the brokers: {error}")
         if listed.is_complete and not listed.by_id:
             return {}
-        return self._not_found("broker", "no broker is unfenced, so the brokers' settings are unknown")
+        return self._not_found("no broker is unfenced, so the brokers' settings are unknown")
 
     async def controller(self) -> dict[int | None, Settings]:
         """Returns the settings of the active controller, which alone authorizes forwarded requests."""
         try:
             leader = await find_leader(self._session)
         except REQUEST_ERRORS as error:
-            return self._not_found("controller", f"could not reach the active controller: {error}")
+            return self._not_found(f"could not reach the active controller: {error}")
         return await self._ask("controller", {leader.node_id: leader.address})
 
-    def _not_found(self, role: str, warning: str) -> dict[int | None, Settings]:
-        self.warnings[role].append(warning)
+    def _not_found(self, warning: str) -> dict[int | None, Settings]:
+        self.warnings.append(warning)
         return {None: Settings()}
 
     async def _ask(self, role: str, addresses: Mapping[int, Address]) -> dict[int | None, Settings]:
@@ -111,12 +115,12 @@ class _SettingsReader:
         if failed := [id for id in unread if isinstance(responses[id], Failure)]:
             failure = responses[failed[0]]
             assert isinstance(failure, Failure)
-            self.warnings[role].append(
+            self.warnings.append(
                 f"could not ask {node_names(role, failed)} for the settings: {failure.text}. "
                 f"If {role}s need other credentials, add --{role}-command-config"
             )
         if refused := [id for id in unread if id not in failed]:
-            self.warnings[role].append(
+            self.warnings.append(
                 f"{node_names(role, refused)} did not give the settings. That needs DescribeConfigs on the cluster"
             )
         return dict(settings.items())

@@ -193,7 +193,9 @@ class AccessCheck:
         if self.principal in (settings.super_users or ()):
             return Reason(Verdict.ALLOWED, Cause.SUPER_USER, f"{self.principal} is in super.users")
         if settings.allow_if_no_acl is None and closed.verdict is not opened.verdict:
-            return Reason(Verdict.UNKNOWN, Cause.HIDDEN_DEFAULT, "allow.everyone.if.no.acl.found is set, but hidden")
+            return Reason(
+                Verdict.UNKNOWN, Cause.HIDDEN_DEFAULT, "allow.everyone.if.no.acl.found is set, but hidden"
+            )
         reason = opened if settings.allow_if_no_acl else closed
         if reason.verdict is Verdict.DENIED and settings.super_users is None:
             return attrs.evolve(reason, verdict=Verdict.DENIED_UNLESS_SUPER_USER)
@@ -206,7 +208,9 @@ class AccessCheck:
             return min(reasons, key=lambda reason: any(acl.host != WILDCARD for acl in reason.acls))
         deciding = dict.fromkeys(acl for reason in reasons for acl in reason.acls)
         acls = sorted(deciding, key=lambda acl: acl.host == WILDCARD)[:_SHOWN_HOST_ACLS]
-        return Reason(Verdict.UNKNOWN, Cause.HOST, "it depends on the client's address; add --host", tuple(acls))
+        return Reason(
+            Verdict.UNKNOWN, Cause.HOST, "it depends on the client's address; add --host", tuple(acls)
+        )
 
     def _from_host(self, caller: Caller, right: Right, *, if_no_acl: bool) -> Reason:
         reasons = [self._decide(caller, each, if_no_acl=if_no_acl) for each in right.alternatives]
