@@ -223,8 +223,8 @@ class AccessCheck:
         if not decision.allowed:
             return _NO_ALLOW if self._is_listed(caller, right) else _CLOSED
         own = (acl for client in caller.rule_keys for acl in self._own_acls.get(client, ()))
-        if (acl := next(_allowing(own, right), None)) is not None:
-            return _decided_by(acl, Verdict.ALLOWED)
+        if allowing := sorted(_allowing(own, right), key=lambda acl: acl.operation != right.operation):
+            return _decided_by(allowing[0], Verdict.ALLOWED)
         subject = "the cluster" if right.resource is Resource.CLUSTER else "the resource"
         text = f"{subject} has no ACL, and allow.everyone.if.no.acl.found is true"
         return Reason(Verdict.ALLOWED, Cause.DEFAULT, text)

@@ -12,6 +12,7 @@ from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka import admin as kafka
 
 from quorate.metadata.acls import index
+from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.acls.hosts import HostIndex
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Pattern, Permission, Resource
 from quorate.procedures.access.verdicts import Right, Verdict
@@ -43,8 +44,8 @@ def decided():
         operation, resource, _ = right = question.right
         is_covered = resource is Resource.TOPIC and operation in (Operation.CREATE, Operation.DELETE)
         fields = question._asdict() | {"acls": list(map(attrs.asdict, question.acls))}
-        for asked in (right, Right(operation, Resource.CLUSTER, CLUSTER_NAME) if is_covered else right):
-            lines.append(json.dumps(fields | asked._asdict()))
+        second = Right(operation, Resource.CLUSTER, CLUSTER_NAME) if is_covered else right
+        lines += [json.dumps(fields | asked._asdict()) for asked in (right, second)]
     quiet = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=off"]
     command = jvms.program(pathlib.Path(__file__).with_name("Authorize.java"), _KAFKA, quiet)
     ran = subprocess.run(
@@ -61,14 +62,18 @@ def _wrong(decided):
     return [question for question, verdict in decided if question.answer().verdict is not verdict]
 
 
-def test_each_answer_is_definite_and_that_of_kafkas_authorizer(decided):
+def test_each_answer_is_definite_and_that_of_kafkas_authorizer(decided, record_property):
     assert _wrong(decided) == []
 
     reasons = (question.answer().rulings[0].reason for question, _ in decided)
     counts = collections.Counter(f"{reason.verdict} by {reason.cause}" for reason in reasons)
-    print(counts)
+    record_property("counts", dict(counts))
     assert len(counts) == 6
     assert min(counts.values()) >= 50
+
+
+def _literal_filter(right):
+    return AclFilter(resource_type=right.resource, resource_name=right.name, pattern_type=Pattern.LITERAL)
 
 
 @pytest.mark.parametrize(
@@ -77,23 +82,19 @@ def test_each_answer_is_definite_and_that_of_kafkas_authorizer(decided):
         (
             Right,
             "acl_filter",
-            property(
-                lambda right, get=Right.acl_filter.fget: attrs.evolve(
-                    get(right), pattern_type=Pattern.LITERAL
-                )
-            ),
+            property(_literal_filter),
         ),
         (index, "WILDCARD_PRINCIPAL", "User:nobody"),
         (HostIndex, "matching", lambda _, client: (client,)),
     ],
     ids=["prefixes are not fetched", "User:* is ignored", "networks are ignored"],
 )
-def test_the_comparison_finds_a_planted_bug(decided, monkeypatch, owner, name, bug):
+def test_the_comparison_finds_a_planted_bug(decided, monkeypatch, record_property, owner, name, bug):
     monkeypatch.setattr(owner, name, bug)
 
     wrong = _wrong(decided)
 
-    print(len(wrong), "wrong answers")
+    record_property("wrong", len(wrong))
     assert wrong
 
 
@@ -141,7 +142,7 @@ def _results(futures):
 
 
 @pytest.mark.parametrize("kind", [Kind.KAFKA, Kind.QUORATE])
-def test_a_real_client_agrees(tmp_path, kind):
+def test_a_real_client_agrees(tmp_path, record_property, kind):
     needs("java")
     needs("mvn")
     rng = random.Random(50)
@@ -168,7 +169,7 @@ def test_a_real_client_agrees(tmp_path, kind):
             ran = run(line, kraft.bootstrap_controllers if number % 2 else kraft.bootstrap)
             assert ran.code == (0 if _succeeds(guest, settings, operation, topic) else 10), ran.transcript
             counts[ran.code] += 1
-        print(counts)
+        record_property("counts", dict(counts))
         assert min(counts[0], counts[10]) >= 10
 
         hidden = run("acls check --principal User:admin --operation Read --topic other").checked(10)
