@@ -3,6 +3,7 @@
 Each topic has ten ACLs. One ACL in ten is instead on the topic `*`, each for another user, so the check must read it.
 """
 
+import functools
 import pathlib
 import statistics
 from typing import Final
@@ -51,11 +52,10 @@ async def _add_acls(servers: str, count: int) -> None:
                 creations = tuple(map(_acl, range(start, min(count, start + _PER_REQUEST))))
                 for result in (await session.write(CreateAclsRequest(creations=creations))).results:
                     check_response("An ACL was not added.", result.error_code, result.error_message)
+            last = [AclFilter(principal=_acl(count - 1).principal)]
             for broker in session.servers:
-                while not await describe_acls(
-                    lambda request, broker=broker: session.client.call_at(broker, request, session.timeout_ms),
-                    [AclFilter(principal=_acl(count - 1).principal)],
-                ):
+                send = functools.partial(session.client.call_at, broker, timeout_ms=session.timeout_ms)
+                while not await describe_acls(send, last):  # noqa: ASYNC110  only a request can tell
                     await trio.sleep(0.1)
 
 

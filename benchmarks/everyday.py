@@ -17,6 +17,7 @@ from typing import Any, Final
 
 import trio
 
+from benchmarks.acl_check import time_check
 from benchmarks.commands import run_measured
 from benchmarks.controllers import phases
 from benchmarks.controllers.clusters import MIXED, Cluster
@@ -77,12 +78,22 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         metavar="COMMAND",
         help="only these commands that ask the controller",
     )
+    parser.add_argument(
+        "--acls", type=count, nargs="+", help="time only `acls check`, with these numbers of ACLs"
+    )
     add_times(parser, default=3, what="the number of rounds")
     add_sides(parser, peer=_KAFKA)
     parser.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
 
 
 async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[str, Any]:
+    if arguments.acls:
+        return {
+            "acls": {
+                acls: await trio.to_thread.run_sync(time_check, directory, acls, arguments.times)
+                for acls in arguments.acls
+            }
+        }
     sides = side_commands(arguments.sides, peer=_KAFKA)
     programs = {name: program for name, program in sides.items() if program is not None}
     tool = None
@@ -174,8 +185,11 @@ def _in_kafka_format(data: pathlib.Path, target: pathlib.Path) -> pathlib.Path:
 
 
 def table(results: Mapping[str, Any]) -> str:
-    lines = []
-    for partitions, size in results["sizes"].items():
+    lines = [
+        f"acls check with {acls:,} ACLs: {row['seconds']:.2f} s, {row['mb']:.0f} MB"
+        for acls, row in results.get("acls", {}).items()
+    ]
+    for partitions, size in results.get("sizes", {}).items():
         lines += [
             f"\n{partitions:,} partitions, {size['records']:,} records",
             f"{'command':28}{'side':10}{'seconds':>9}{'CPU s':>9}{'MB':>7}{'exit code':>11}",

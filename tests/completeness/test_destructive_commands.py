@@ -26,7 +26,8 @@ DESTROYS_NOTHING = {
         profiles list|describe;
         storage info|inspect|random-uuid|version-mapping|feature-dependencies; topics list|describe;
         quorum status|check-recovery|describe|watch; brokers list|describe; partitions reassign generate|list;
-        configs describe; acls list; quotas list|describe; users list|describe; tokens describe; features describe;
+        configs describe; acls list|check; quotas list|describe; users list|describe; tokens describe;
+        features describe;
         log dump|tail|verify|diff|export; snapshot verify; image ls|cat|tree; migrate plan|status|verify;
         migrate offline inspect|verify; zookeeper ls|get; cluster id|health|ok-to-stop; docs; guardrails list;
         history show|diff

@@ -19,6 +19,10 @@ _RECOVERIES: Final = ("storage restore {restore}", "storage recover {recover}")
 FAILS: Final = {
     "acls add --topic future --allow-principal User:future --operation absent": "is not an operation",
     "acls add --topic future --allow-principal User:future --resource-pattern-type absent": "Invalid --resource",
+    **{f"acls check --principal User:absent {option} absent": "has no ACL" for option in _ACL_RESOURCES},
+    "acls check --group absent --principal User:absent": "denied",
+    "acls check --principal User:absent --topic orders --operation absent": "is not an operation",
+    "acls check --principal User:absent --topic orders --resource-pattern-type absent": "Invalid --resource",
     "acls list --topic orders --resource-pattern-type absent": "Invalid --resource-pattern-type",
     "acls remove --yes --topic orders --allow-principal User:absent --operation absent": "is not an operation",
     "acls remove --yes --topic orders --resource-pattern-type absent": "Invalid --resource-pattern-type",

@@ -47,7 +47,7 @@ _SECRET_OPTIONS: Final = ("--password", "--hmac", "--add-scram", "--delegation-t
 _PLACEHOLDERS: Final = {"--profile": "PROFILE", "--bootstrap": "HOST:PORT", "--zookeeper": "HOST:PORT"}
 _READING_COMMANDS: Final = re.compile(
     r"(profiles|image|log|snapshot) .*|console|.* (list|describe|status|health|id|watch|wait|verify|generate|plan"
-    r"|inspect|ls|get|dump|check-controller|check-recovery|report)"
+    r"|inspect|ls|get|dump|check|check-controller|check-recovery|report)"
 )
 """The commands that only read, unless they have one of `_CHANGING_OPTIONS`. All others count as changing."""
 _CHANGING_OPTIONS: Final = ("--elect", "--remove-throttles")

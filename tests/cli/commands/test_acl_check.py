@@ -79,10 +79,11 @@ def test_the_printed_commands_work(ready):
     assert "User:o'neil" in call_main(*shlex.split(history)[1:]).checked().out
 
 
-def test_the_json_is_documented(servers):
-    ran = _run("acls check --principal User:shop --topic shop.orders --json", servers).checked(10)
+def test_the_json_is_documented_and_has_all_operations_by_default(servers):
+    line = "acls check --principal User:shop --topic shop.orders --json"
+    check_documented("acls check", _run(f"{line} --producer", servers).checked(10).json())
 
-    check_documented("acls check", ran.json())
+    ran = _run(line, servers).checked(10)
     assert [each["operation"] for each in ran.json()["operations"] if each["verdict"] == "allowed"] == [
         "CREATE",
         "DESCRIBE",
