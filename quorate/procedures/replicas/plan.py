@@ -1,7 +1,7 @@
 """Computes the partition reassignments that drain brokers, change a replication factor, rebalance the cluster, or
 spread topics over given brokers (pure).
 
-All have the same aims, of which each only breaks the ties of the one before:
+All but the plan by size have the same aims, of which each only breaks the ties of the one before:
 
 1. A partition's replicas are spread over the racks as evenly as possible.
 2. The brokers have even numbers of replicas, in total and of each topic. If the two conflict, the totals win in a drain
@@ -16,6 +16,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from functools import cache
 from itertools import accumulate, chain, pairwise
+from typing import Final
 
 import attrs
 
@@ -23,13 +24,17 @@ from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
 from quorate.metadata.command_errors import Refused
 from quorate.procedures.replicas import checks
+from quorate.procedures.replicas.band import broker_loads
 from quorate.procedures.replicas.checks import broker_names, partition_names
 from quorate.procedures.replicas.planner import choosing
 from quorate.procedures.replicas.planner.balance import balance, force_totals
 from quorate.procedures.replicas.planner.layout import Layout, Racks
 from quorate.procedures.replicas.planner.leaders import balance_leaders, trade_leaders
 from quorate.procedures.replicas.planner.new_topics import is_well_placed
+from quorate.procedures.replicas.planner.sizes import SizeLeveller
 from quorate.procedures.replicas.view import Move, View
+
+_SHOWN_REASONS: Final = 3
 
 
 def plan_drain(view: View, drained: Collection[int], *, to: Collection[int] | None = None) -> list[Move]:
@@ -125,6 +130,45 @@ def plan_rebalance(
     _spread(layout, _leaders_outside(view, topics), keepers=set(view.brokers), topics_first=is_subset)
     while not is_subset and view.leads_last.isdisjoint(layout.totals) and trade_leaders(layout):
         balance_leaders(layout, Counter(), topics_first=False)
+    return _moves(partitions, layout)
+
+
+def plan_by_size(
+    view: View, topics: Collection[str] | None = None, *, to: Collection[int] | None = None
+) -> list[Move]:
+    """Plans a rebalance that brings the brokers' fills near to their mean, and copies few bytes.
+
+    No partition loses a rack, and each replacement takes the same position in the replica list. A broker whose fill is
+    unknown neither gives nor takes. One that is cordoned, marked or outside `to` only gives. A partition stays as it
+    is if it has no leader to copy from, or would keep a replica on a cordoned or unregistered broker.
+    """
+    targets = _receivers(view, to)
+    loads = broker_loads(view)
+    if not loads:
+        reasons = {storage.why_unknown for storage in view.storage.values() if storage.why_unknown}
+        raise Refused(
+            "The fill of no broker is known.",
+            why="; ".join(sorted(reasons)[:_SHOWN_REASONS]) or "no running broker stores messages",
+            remedy="check `quorate brokers describe`, or rebalance without --by size",
+        )
+    partitions = _topic_partitions(view, topics)
+    layout = _layout(view, partitions, targets.intersection(loads))
+    layout.racks = Racks({id: view.brokers[id].rack for id in loads} | layout.racks.of)
+    for index, partition in enumerate(partitions):
+        if view.leaders.get(partition, 0) < 0:
+            layout.allowed[index] = ()
+    indexes = {partition: index for index, partition in enumerate(partitions)}
+    sizes = [0] * len(partitions)
+    replica_sizes: dict[int, list[tuple[int, int]]] = {id: [] for id in view.storage}
+    for id, storage in view.storage.items():
+        for partition, size in storage.sizes.items():
+            if (known := indexes.get(partition)) is not None and id in layout.before[known]:
+                replica_sizes[id].append((size, known))
+                sizes[known] = max(sizes[known], size)
+    unnameable = view.cordoned.union(layout.totals.keys() - view.brokers.keys())
+    SizeLeveller(
+        layout=layout, loads=loads, sizes=sizes, replica_sizes=replica_sizes, unnameable=unnameable
+    ).level()
     return _moves(partitions, layout)
 
 

@@ -2,11 +2,12 @@
 the reassignment of one partition (pure).
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import attrs
 
 from quorate.admin.text.partition_files import Assignments, TopicPartition
+from quorate.procedures.replicas.volumes import LogDir
 
 
 @attrs.frozen(kw_only=True)
@@ -19,6 +20,16 @@ class Broker:
     """All of its log directories are cordoned, so the controller rejects every reassignment that names it."""
     is_listed: bool = True
     """An unlisted broker has an unknown rack. It counts as fenced, so it keeps its replicas and gets no new ones."""
+
+
+@attrs.frozen(kw_only=True)
+class Storage:
+    """A broker's log directories, and the sizes of its replicas."""
+
+    directories: Sequence[LogDir] = ()
+    sizes: Mapping[TopicPartition, int] = attrs.field(factory=dict)
+    why_unknown: str | None = None
+    """Why the broker's fill cannot be told."""
 
 
 @attrs.frozen(kw_only=True)
@@ -39,6 +50,8 @@ class View:
     """The brokers that are marked to get no new replicas. Unlike cordoned ones, a move may keep them."""
     leads_last: frozenset[int] = frozenset()
     """The brokers that are marked to lead only as a last resort."""
+    storage: Mapping[int, Storage] = attrs.field(factory=dict)
+    """The disks of the brokers that store messages. They are read only for a plan by size."""
 
     @property
     def receivers(self) -> frozenset[int]:

@@ -1,4 +1,9 @@
-"""`quorate partitions rebalance`: spreads replicas evenly over the brokers."""
+"""`quorate partitions rebalance`: spreads replicas evenly over the brokers, by their number or their size."""
+
+import enum
+from typing import Annotated
+
+import typer
 
 from quorate.admin.client.topic_checks import require_topics
 from quorate.cli.terminal.command import CommandSession, cluster_command
@@ -7,7 +12,17 @@ from quorate.cli.terminal.move_steps import MoveCommand
 from quorate.cli.terminal.options import YesOption
 from quorate.cli.terminal.topic_names import TopicsOption, literal_names
 from quorate.metadata.path_checks import exists
-from quorate.procedures.replicas.goals import Rebalance
+from quorate.procedures.replicas.goals import Rebalance, RebalanceBySize
+
+
+class Measure(enum.StrEnum):
+    count = "count"
+    size = "size"
+
+
+_ByOption = Annotated[
+    Measure, typer.Option("--by", help="Even out the number of replicas, or how full the disks are.")
+]
 
 
 @cluster_command
@@ -15,21 +30,28 @@ async def rebalance(
     session: CommandSession,
     *,
     topic: TopicsOption = None,
+    by: _ByOption = Measure.count,
     options: MoveOptions,
     dry_run: PlanOnly = False,
     yes: YesOption = False,
 ) -> None:
     """Spreads replicas evenly. Applies to all topics, or the given ones. Repeat the command to resume."""
     topics = frozenset(await literal_names(session, topic, if_exists=False)) if topic else None
-    await rebalance_topics(session, topics, options, dry_run=dry_run, yes=yes)
+    await rebalance_topics(session, topics, options, by=by, dry_run=dry_run, yes=yes)
 
 
 async def rebalance_topics(
-    session: CommandSession, topics: frozenset[str] | None, options: MoveOptions, *, dry_run: bool, yes: bool
+    session: CommandSession,
+    topics: frozenset[str] | None,
+    options: MoveOptions,
+    *,
+    by: Measure = Measure.count,
+    dry_run: bool,
+    yes: bool,
 ) -> None:
     command = MoveCommand(
         session=session,
-        goal=Rebalance(topics),
+        goal=RebalanceBySize(topics) if by is Measure.size else Rebalance(topics),
         options=options,
         default_file="rebalance-state.json",
         subject={},
