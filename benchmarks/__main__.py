@@ -20,6 +20,7 @@ from benchmarks import (
     move_leader,
     offline,
     planner,
+    size_planner,
     swap,
 )
 from benchmarks.brokers import options as broker_options
@@ -158,6 +159,12 @@ BENCHMARKS: Final = {
         "the CPU time, the memory and the moves of a plan for a million partitions",
         planner.add_options,
         lambda _, arguments: planner.run(arguments),
+        _outline,
+    ),
+    "size-planner": Benchmark(
+        "the bytes that a rebalance by size copies, and the CPU time of its plan",
+        size_planner.add_options,
+        lambda _, arguments: size_planner.run(arguments),
         _outline,
     ),
     "ensemble-backup": Benchmark(

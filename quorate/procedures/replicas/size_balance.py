@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.text.wording import plural
+from quorate.admin.text.wording import byte_size
 from quorate.procedures.replicas.band import (
     RACK_TOLERANCE,
     TOLERANCE,
@@ -88,7 +88,7 @@ def size_warnings(view: View, moves: Sequence[Move]) -> list[str]:
     loads = broker_loads(view)
     givers = {id for move in moves for id in move.before if id not in move.after}
     warnings = [
-        f"{plural(size, 'byte')} on broker {id} are not replicas, and the plan makes up for them. If replicas have "
+        f"{byte_size(size)} on broker {id} are not replicas, and the plan makes up for them. If replicas have "
         "just been moved or deleted, wait a minute until Kafka has freed their space, and plan again"
         for id, size in _other_files(view, loads).items()
         if id in givers
@@ -125,7 +125,7 @@ def _rack_reasons(view: View, loads: Mapping[int, Load], broker: int, mean: floa
 def _why_full(view: View, broker: int, other_files: Mapping[int, int]) -> list[str]:
     reasons = []
     if broker in other_files:
-        reasons.append(f"{plural(other_files[broker], 'byte')} on its volumes are not replicas")
+        reasons.append(f"{byte_size(other_files[broker])} on its volumes are not replicas")
     held = [
         (size, partition)
         for partition, size in view.storage[broker].sizes.items()
@@ -134,7 +134,7 @@ def _why_full(view: View, broker: int, other_files: Mapping[int, int]) -> list[s
     if not held:
         return [*reasons, "it has no replica of a known size to give"]
     size, partition = max(held)
-    return [*reasons, f"its largest replica is {partition_names([partition])}, with {plural(size, 'byte')}"]
+    return [*reasons, f"its largest replica is {partition_names([partition])}, with {byte_size(size)}"]
 
 
 def _why_empty(
