@@ -10,8 +10,8 @@ from typing import Final, Self
 import attrs
 
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.procedures.replicas.view import Broker, Move, Storage, View
-from quorate.procedures.replicas.volumes import LogDir, Space
+from quorate.procedures.replicas.view import Broker, Move, View
+from quorate.procedures.replicas.volumes import LogDir, Space, Storage
 
 SHAPES: Final = (
     "log-normal",
@@ -78,7 +78,9 @@ class DrawnCluster:
         mean = sum(used.values()) / sum(self.capacity.values())
         racks = set(self.racks.values())
         groups = [[*used]]
-        if all(len(ids) == len(racks) == len({*map(self.racks.get, ids)}) for ids in self.assignments.values()):
+        if all(
+            len(ids) == len(racks) == len({*map(self.racks.get, ids)}) for ids in self.assignments.values()
+        ):
             groups = [[id for id in used if self.racks[id] == rack] for rack in racks]
 
         def beyond(group: Sequence[int], sign: int) -> float:
@@ -91,7 +93,8 @@ class DrawnCluster:
         count = self.directories
         return [
             LogDir(
-                path=f"/data/{index}", space=Space(total=total // count + index, usable=(total - used) // count)
+                path=f"/data/{index}",
+                space=Space(total=total // count + index, usable=(total - used) // count),
             )
             for index in range(count)
         ]
@@ -116,7 +119,9 @@ def draw(shape: str, *, brokers: int, partitions: int, seed: int) -> DrawnCluste
         capacity=capacity,
         directories=2 if shape == "two-directories" else 1,
     )
-    scale = min(0.6 * sum(capacity.values()) / sum(cluster.used().values()), 0.95 / max(cluster.fills().values()))
+    scale = min(
+        0.6 * sum(capacity.values()) / sum(cluster.used().values()), 0.95 / max(cluster.fills().values())
+    )
     cluster = attrs.evolve(cluster, sizes={key: int(size * scale) for key, size in cluster.sizes.items()})
     used = cluster.used()
     if shape == "nearly-full":

@@ -21,6 +21,7 @@ from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.make_command import confirm
+from quorate.cli.terminal.move_balance import balance_document, balance_lines, balance_refusal
 from quorate.cli.terminal.move_fills import fill_documents, fill_table, print_fills
 from quorate.cli.terminal.move_options import MoveOptions
 from quorate.cli.terminal.output import announce
@@ -36,6 +37,7 @@ from quorate.procedures.replicas.planning import Plan, Planner
 from quorate.procedures.replicas.progress import bytes_to_copy, duration_text, throttled_seconds
 from quorate.procedures.replicas.reading import require_applied_configs
 from quorate.procedures.replicas.run import Mover
+from quorate.procedures.replicas.size_reading import read_balance
 from quorate.procedures.replicas.state import MoveState, StateFile, open_state, read_state
 
 
@@ -60,6 +62,8 @@ class MoveCommand:
             await self.show_plan()
         elif self.options.cancel:
             await self.cancel()
+        elif self.goal.evens_out_sizes:
+            await self._move_by_size(yes=yes)
         else:
             state, completed = await self.move(yes=yes)
             self.show_moved("complete", state, completed, success)
@@ -154,6 +158,21 @@ class MoveCommand:
             concatenated(f"Moved {plural(len(completed.moves), 'partition')}. ", verdict),
         )
 
+    async def _move_by_size(self, *, yes: bool) -> None:
+        """Runs the moves, and judges them by the disks themselves, because these keep changing."""
+        was_interrupted = exists(self.path)
+        state, completed = await self.move(yes=yes)
+        has_moved = was_interrupted or bool(completed.moves)
+        balance = await read_balance(self.session, state, has_moved=has_moved, report=announce)
+        outcome = "complete" if balance.is_reached else "incomplete"
+        self.session.printer.show(
+            self._document(outcome, state, attrs.evolve(completed, balance=balance)),
+            f"Moved {plural(len(completed.moves), 'partition')}.",
+            *balance_lines(balance, is_forecast=False),
+        )
+        if not balance.is_reached:
+            raise balance_refusal(balance)
+
     async def _check_permissions(self, state: MoveState, plan: Plan) -> None:
         self.session.printer.warn(
             await read_permission_warnings(self.session, plan.moves, is_throttled=state.throttle is not None)
@@ -245,6 +264,7 @@ class MoveCommand:
             "bytes": None,
             "partitions": partitions,
             "left": partition_documents(plan.leaderless),
+            **({"balance": balance_document(plan.balance)} if self.goal.evens_out_sizes else {}),
         }
 
 
@@ -284,6 +304,8 @@ def _plan_text(state: MoveState, plan: Plan, capacity: Capacity) -> list[str | T
         text += [f"Broker {id} {verb} {plural(count, 'replica')}." for id, count in sorted(counts.items())]
     if fills := capacity.fills(moves):
         text.append(fill_table(fills))
+    if plan.balance is not None:
+        text += balance_lines(plan.balance, is_forecast=True)
     if plan.leaderless:
         text.append(f"These partitions have no leader and cannot move: {partition_names(plan.leaderless)}.")
     total = bytes_to_copy(moves, sizes)

@@ -6,9 +6,8 @@ from typing import Final
 import attrs
 
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.procedures.replicas.fit import RESERVE_PERCENT
-from quorate.procedures.replicas.view import Storage, View
-from quorate.procedures.replicas.volumes import combined_space
+from quorate.procedures.replicas.view import View
+from quorate.procedures.replicas.volumes import Storage, combined_space
 
 TOLERANCE: Final = 0.05
 """How far a broker's fill may be from the mean."""
@@ -74,7 +73,7 @@ def mean_fill(loads: Collection[Load]) -> float:
 
 def room(storage: Storage) -> int:
     """The bytes that a plan may send to a broker. They must fit into each directory, as Kafka may choose any."""
-    spaces = [log_dir.space for log_dir in storage.directories if log_dir.takes_replicas and log_dir.space]
-    if any(space.is_high for space in spaces):
+    usable = [log_dir for log_dir in storage.directories if log_dir.takes_replicas]
+    if any(log_dir.space and log_dir.space.is_high for log_dir in usable):
         return 0
-    return min((space.usable - space.total * RESERVE_PERCENT // 100 for space in spaces), default=0)
+    return min(storage.rooms, default=0)

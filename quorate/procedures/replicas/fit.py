@@ -4,7 +4,7 @@ Kafka checks neither. A log directory that fills up goes offline with all its re
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -14,10 +14,13 @@ from quorate.admin.text.wording import byte_size, plural
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.printable import Lines
 from quorate.procedures.replicas.view import Move
-from quorate.procedures.replicas.volumes import LogDir, Space, combined_space, distinct_volumes
+from quorate.procedures.replicas.volumes import (
+    RESERVE_PERCENT,
+    Space,
+    Storage,
+    combined_space,
+)
 
-RESERVE_PERCENT: Final = 5
-"""The share of a volume that a move leaves free, for indexes, compaction and the writes during the copy."""
 _FULLER_POINTS: Final = 5
 _MAX_BROKERS: Final = 10
 _OVERRIDE: Final = "To move anyway, add --allow-full-disks: a log directory that fills up goes offline"
@@ -25,24 +28,6 @@ _OVERRIDE: Final = "To move anyway, add --allow-full-disks: a log directory that
 
 class NoRoom(Refused):
     """The replicas do not fit on the disks of the brokers that would get them."""
-
-
-@attrs.frozen(kw_only=True)
-class Storage:
-    """What a broker that stores messages has reported. Without a response, it has no directories."""
-
-    directories: Sequence[LogDir] = ()
-    sizes: Mapping[TopicPartition, int] = attrs.field(factory=dict)
-    """The size of each replica, including those that are still being copied."""
-    cordoned_replicas: Collection[TopicPartition] = ()
-    """The replicas in cordoned directories, whose removal makes no room for new ones."""
-    why_unknown: str | None = None
-
-    @property
-    def rooms(self) -> list[int]:
-        """The bytes that each volume for new replicas can take. The list is empty if that is unknown."""
-        volumes = distinct_volumes(log_dir for log_dir in self.directories if log_dir.takes_replicas)
-        return [volume.usable - volume.total * RESERVE_PERCENT // 100 for volume in volumes or ()]
 
 
 @attrs.frozen(kw_only=True)

@@ -9,9 +9,10 @@ from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.network.addresses import Address
 from quorate.procedures.replicas.disks import Disks, read_replica_sizes, read_volumes
-from quorate.procedures.replicas.fit import Capacity, Storage
-from quorate.procedures.replicas.reading import source_sizes
+from quorate.procedures.replicas.fit import Capacity
+from quorate.procedures.replicas.reading import Reading, source_sizes
 from quorate.procedures.replicas.view import Move
+from quorate.procedures.replicas.volumes import Storage
 
 
 async def read_capacity(session: Session, moves: Sequence[Move], *, of_all_brokers: bool = False) -> Capacity:
@@ -43,6 +44,13 @@ async def read_batch_capacity(session: Session, batch: Sequence[Move]) -> Capaci
     return Capacity(
         sizes=source_sizes(copied, sources), brokers=await _storages(session, listed, receivers, disks)
     )
+
+
+async def read_storage(session: Session, reading: Reading, *, with_replicas: bool) -> dict[int, Storage]:
+    """Reads the disks of all brokers that store messages, for a rebalance by size."""
+    listed = reading.brokers
+    disks = await read_volumes(session, listed.running_with_data, with_replicas=with_replicas)
+    return await _storages(session, listed, {*reading.view.brokers}, disks)
 
 
 def _addresses(listed: BrokerList, ids: Collection[int]) -> dict[int, Address]:

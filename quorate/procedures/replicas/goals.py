@@ -10,7 +10,8 @@ import attrs
 
 from quorate.metadata.records import NO_LEADER
 from quorate.procedures.replicas.checks import partition_names, refill_warnings
-from quorate.procedures.replicas.plan import plan_drain, plan_factor, plan_rebalance
+from quorate.procedures.replicas.plan import plan_by_size, plan_drain, plan_factor, plan_rebalance
+from quorate.procedures.replicas.size_balance import size_warnings
 from quorate.procedures.replicas.view import Move, View
 
 
@@ -23,6 +24,8 @@ class Goal(abc.ABC):
     """Whether the command plans again after it has completed a plan."""
     evens_out_counts: ClassVar[bool] = False
     """Whether its only purpose is even replica counts, for which it may undo a balance by size."""
+    evens_out_sizes: ClassVar[bool] = False
+    """Whether it plans on `View.storage`. Moves distort those numbers, so a confirmed plan is never replaced."""
 
     @property
     @abc.abstractmethod
@@ -126,7 +129,27 @@ class Rebalance(Goal):
     def warnings(self, view: View, moves: Sequence[Move], receivers: Collection[int] | None) -> list[str]:
         idle = sorted(view.brokers.keys() - view.receivers)
         warnings = [f"broker {id} can take no replicas now, and is left out of the balance" for id in idle]
-        offline = sorted(partition for partition in view.assignments if view.leader(partition) == NO_LEADER)
-        if offline:
-            warnings.append(f"partitions without a leader stay where they are: {partition_names(offline)}")
-        return warnings
+        return warnings + _leaderless_warnings(view)
+
+
+@attrs.frozen
+class RebalanceBySize(Rebalance):
+    """The goal that the brokers' disks are evenly full, by moves of these topics, or of any."""
+
+    evens_out_counts: ClassVar[bool] = False
+    evens_out_sizes: ClassVar[bool] = True
+
+    @property
+    def title(self) -> str:
+        return f"{super().title} by size"
+
+    def plan(self, view: View, receivers: Collection[int] | None) -> list[Move]:
+        return plan_by_size(view, self.topics, to=receivers)
+
+    def warnings(self, view: View, moves: Sequence[Move], receivers: Collection[int] | None) -> list[str]:
+        return size_warnings(view, moves) + _leaderless_warnings(view)
+
+
+def _leaderless_warnings(view: View) -> list[str]:
+    offline = sorted(partition for partition in view.assignments if view.leader(partition) == NO_LEADER)
+    return [f"partitions without a leader stay where they are: {partition_names(offline)}"] if offline else []

@@ -148,7 +148,8 @@ def plan_by_size(
         reasons = {storage.why_unknown for storage in view.storage.values() if storage.why_unknown}
         raise Refused(
             "The fill of no broker is known.",
-            why="; ".join(sorted(reasons)[:_SHOWN_REASONS]) or "no running broker stores messages",
+            why="; ".join(sorted(reasons)[:_SHOWN_REASONS])
+            or "none reports its space, which needs Kafka 3.3",
             remedy="check `quorate brokers describe`, or rebalance without --by size",
         )
     partitions = _topic_partitions(view, topics)

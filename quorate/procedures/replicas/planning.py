@@ -18,6 +18,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.records import NO_LEADER
 from quorate.procedures.replicas import checks, racks
 from quorate.procedures.replicas.checks import broker_names, partition_names
+from quorate.procedures.replicas.fit_reading import read_storage
 from quorate.procedures.replicas.goals import Goal
 from quorate.procedures.replicas.limits import PlanLimits, outside_plan
 from quorate.procedures.replicas.progress import duration_text
@@ -30,6 +31,7 @@ from quorate.procedures.replicas.reading import (
     with_min_isr,
 )
 from quorate.procedures.replicas.requests import is_ongoing
+from quorate.procedures.replicas.size_balance import Balance, judge
 from quorate.procedures.replicas.state import MoveState
 from quorate.procedures.replicas.unlisted import BrokerStatus
 from quorate.procedures.replicas.view import Move, View
@@ -48,6 +50,8 @@ class Plan:
     """The partitions that have to move and cannot, because there is no leader to copy from."""
     limits: PlanLimits = attrs.Factory(lambda: PlanLimits(targets=[], pending={}))
     """What later plans have to respect."""
+    balance: Balance | None = None
+    """How even the disks are after a plan by size."""
 
 
 @attrs.frozen(kw_only=True)
@@ -79,6 +83,8 @@ class Planner:
             limits.resample(reading.view, limits.targets)
         self.warn_once(reading.doubts)
         view = await with_min_isr(self.session, reading, self.goal.shrinking_topics(reading.view))
+        if self.goal.evens_out_sizes and limits is None:
+            view = attrs.evolve(view, storage=await read_storage(self.session, reading, with_replicas=True))
         ongoing = reading.replicas.ongoing
         others = ongoing.keys() - {move.topic_partition for move in state.batch if is_ongoing(move, ongoing)}
         self._refuse_overlap(others, reading.replicas)
@@ -107,7 +113,10 @@ class Planner:
             if partition in limits.pending
             or self.goal.demands_change(partition[0], view.assignments[partition])
         ]
-        return Plan(moves=moves, leaderless=leaderless, limits=limits)
+        balance = None
+        if view.storage:
+            balance = judge(view if state.is_rack_aware else view.without_racks(), moves, state.receivers)
+        return Plan(moves=moves, leaderless=leaderless, limits=limits, balance=balance)
 
     async def check_batch(
         self, planned: Sequence[Move], limits: PlanLimits, *, is_rack_aware: bool
@@ -205,6 +214,8 @@ class Planner:
         needs_new_moves = not remaining and self.goal.follows_new_partitions
         if not needs_new_moves and _valid_moves(view, remaining) == remaining:
             return remaining
+        if self.goal.evens_out_sizes:
+            return [move for move in remaining if _valid_moves(view, [move])]
         try:
             moves = self.goal.plan(movable, limits.targets)
         except Refused as refusal:
@@ -240,16 +251,15 @@ class Planner:
 
         An immovable partition still counts, but is shown without a leader, so that a rebalance skips it.
         """
-        brokers = view.brokers
         if not is_rack_aware:
-            brokers = {id: attrs.evolve(broker, rack=None) for id, broker in brokers.items()}
+            view = view.without_racks()
         counted = {
             partition: replicas
             for partition, replicas in view.assignments.items()
             if partition not in immovable or not self.goal.demands_change(partition[0], replicas)
         }
         leaders = {**view.leaders, **dict.fromkeys(immovable, NO_LEADER)}
-        return attrs.evolve(view, brokers=brokers, assignments=counted, leaders=leaders)
+        return attrs.evolve(view, assignments=counted, leaders=leaders)
 
     def _refuse_overlap(self, others: Collection[TopicPartition], replicas: Replicas) -> None:
         overlapping = [

@@ -48,9 +48,9 @@ _LONGEST_PAUSE_S: Final = 2.0
 _REPORT_EVERY_S: Final = 30.0
 _THROTTLE_CHECK_S: Final = 5.0
 _MAX_PLANS: Final = 100
-_DELETION_WAIT_S: Final = 120.0
+DELETION_WAIT_S: Final = 120.0
 """Twice the default of `log.segment.delete.delay.ms`, after which a broker deletes a replica that has left."""
-_DELETION_POLL_S: Final = 5.0
+DELETION_POLL_S: Final = 5.0
 
 
 @attrs.frozen(kw_only=True)
@@ -175,14 +175,14 @@ class Mover:
             short = {shortfall.broker for shortfall in shortfalls}
             deleting = {id for move in completed for id in move.before if id not in move.after}
             if deadline_s is None and short <= deleting:
-                deadline_s = trio.current_time() + _DELETION_WAIT_S
+                deadline_s = trio.current_time() + DELETION_WAIT_S
                 self.report(
-                    f"The next batch does not fit yet. Waiting up to {duration_text(_DELETION_WAIT_S)} for "
+                    f"The next batch does not fit yet. Waiting up to {duration_text(DELETION_WAIT_S)} for "
                     f"{node_names('broker', short)} to delete the replicas that have left."
                 )
             if deadline_s is None or trio.current_time() >= deadline_s:
                 raise batch_refusal(self.goal.noun, shortfalls)
-            await trio.sleep(_DELETION_POLL_S)
+            await trio.sleep(DELETION_POLL_S)
 
     def _keep_for_resuming(self, file: StateFile) -> None:
         """Saves the options of a move that has stopped for lack of space, and says what became of its throttle."""

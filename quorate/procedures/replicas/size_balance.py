@@ -8,7 +8,6 @@ import attrs
 from quorate.admin.text.wording import byte_size
 from quorate.procedures.replicas.band import (
     RACK_TOLERANCE,
-    TOLERANCE,
     Load,
     broker_loads,
     mean_fill,
@@ -32,11 +31,6 @@ class Outlier:
     fill: float | None
     why: str
 
-    @property
-    def text(self) -> str:
-        fill = "has an unknown fill" if self.fill is None else f"is {_percent(self.fill)} full"
-        return f"Broker {self.broker} {fill}: {self.why}."
-
 
 @attrs.frozen(kw_only=True)
 class Balance:
@@ -47,9 +41,8 @@ class Balance:
     """The cordoned or marked brokers that are not meant to be filled."""
 
     @property
-    def band(self) -> str:
-        mean = "" if self.mean is None else f" of {_percent(self.mean)}"
-        return f"within {TOLERANCE * 100:.0f} points of the mean fill{mean}"
+    def is_reached(self) -> bool:
+        return self.mean is not None and not self.outliers
 
 
 def judge(view: View, moves: Sequence[Move], to: Collection[int] | None) -> Balance:
@@ -70,7 +63,8 @@ def judge(view: View, moves: Sequence[Move], to: Collection[int] | None) -> Bala
     outliers = []
     for id, storage in sorted(view.storage.items()):
         if id not in loads:
-            outliers.append(Outlier(broker=id, fill=None, why=storage.why_unknown or "it reports no space"))
+            why = storage.why_unknown or "it does not report the size of its volumes, which needs Kafka 3.3"
+            outliers.append(Outlier(broker=id, fill=None, why=why))
         elif id in balanced and loads[id].is_outside(mean):
             if loads[id].fill > mean:
                 reasons = _why_full(after, id, other_files)
@@ -119,7 +113,7 @@ def _rack_reasons(view: View, loads: Mapping[int, Load], broker: int, mean: floa
     rack_mean = mean_fill([load for id, load in loads.items() if racks[id] == racks[broker]])
     if abs(rack_mean - mean) <= RACK_TOLERANCE or (rack_mean > mean) != (loads[broker].fill > mean):
         return []
-    return [f"its rack {racks[broker]!r} is {_percent(rack_mean)} full, and partitions keep their racks"]
+    return [f"its rack {racks[broker]!r} is {rack_mean:.1%} full, and partitions keep their racks"]
 
 
 def _why_full(view: View, broker: int, other_files: Mapping[int, int]) -> list[str]:
@@ -144,13 +138,9 @@ def _why_empty(
         return ["--to does not name it"]
     directories = [log_dir for log_dir in view.storage[broker].directories if log_dir.takes_replicas]
     if high := [log_dir.path for log_dir in directories if log_dir.space and log_dir.space.is_high]:
-        return [f"it takes no replicas while {', '.join(high)} is above {HIGH_FILL * 100:.0f} % and not cordoned"]
+        return [f"it takes no replicas while {', '.join(high)} is above {HIGH_FILL:.0%} and not cordoned"]
     arriving = sum(partition_size(view, move.topic_partition) for move in moves if broker in move.receivers)
     volumes = distinct_volumes(view.storage[broker].directories) or ()
     if len(volumes) > 1 and arriving + needed > room(view.storage[broker]):
         return ["one plan sends it no more than fits into its fullest directory, so repeat the command"]
     return []
-
-
-def _percent(fill: float) -> str:
-    return f"{fill * 100:.1f} %"

@@ -6,8 +6,9 @@ import attrs
 import trio
 
 from quorate.admin.client.session import Session
+from quorate.procedures.replicas.fit_reading import read_storage
 from quorate.procedures.replicas.progress import duration_text
-from quorate.procedures.replicas.reading import read_cluster, read_storage
+from quorate.procedures.replicas.reading import read_cluster
 from quorate.procedures.replicas.run import DELETION_POLL_S, DELETION_WAIT_S
 from quorate.procedures.replicas.size_balance import Balance, judge
 from quorate.procedures.replicas.state import MoveState
@@ -30,6 +31,8 @@ async def read_balance(
     if has_moved and await is_uneven():
         report(f"Waiting up to {duration_text(DELETION_WAIT_S)} for the brokers to delete the old replicas.")
         deadline_s = trio.current_time() + DELETION_WAIT_S
-        while trio.current_time() < deadline_s and await is_uneven():
+        while trio.current_time() < deadline_s:
             await trio.sleep(DELETION_POLL_S)
+            if not await is_uneven():
+                break
     return await measure(with_replicas=True)

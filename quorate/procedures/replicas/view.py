@@ -2,12 +2,13 @@
 the reassignment of one partition (pure).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from typing import Self
 
 import attrs
 
 from quorate.admin.text.partition_files import Assignments, TopicPartition
-from quorate.procedures.replicas.volumes import LogDir
+from quorate.procedures.replicas.volumes import Storage
 
 
 @attrs.frozen(kw_only=True)
@@ -20,16 +21,6 @@ class Broker:
     """All of its log directories are cordoned, so the controller rejects every reassignment that names it."""
     is_listed: bool = True
     """An unlisted broker has an unknown rack. It counts as fenced, so it keeps its replicas and gets no new ones."""
-
-
-@attrs.frozen(kw_only=True)
-class Storage:
-    """A broker's log directories, and the sizes of its replicas."""
-
-    directories: Sequence[LogDir] = ()
-    sizes: Mapping[TopicPartition, int] = attrs.field(factory=dict)
-    why_unknown: str | None = None
-    """Why the broker's fill cannot be told."""
 
 
 @attrs.frozen(kw_only=True)
@@ -76,6 +67,10 @@ class View:
     @property
     def racks(self) -> dict[int, str | None]:
         return {id: broker.rack for id, broker in self.brokers.items()}
+
+    def without_racks(self) -> Self:
+        brokers = {id: attrs.evolve(broker, rack=None) for id, broker in self.brokers.items()}
+        return attrs.evolve(self, brokers=brokers)
 
     def preferred(self, replicas: tuple[int, ...]) -> int:
         """Returns the preferred leader among these replicas."""

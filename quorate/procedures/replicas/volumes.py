@@ -1,12 +1,16 @@
 """A broker's log directories, and the space on the volumes that hold them (pure)."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
 
+from quorate.admin.text.partition_files import TopicPartition
+
 HIGH_FILL: Final = 0.85
 """Above this share of a volume, health warns."""
+RESERVE_PERCENT: Final = 5
+"""The share of a volume that a move leaves free, for indexes, compaction and the writes during the copy."""
 _DRIFT: Final = 100_000
 """Two readings of one volume may differ by this fraction of its size, 10 MB per TB, as writes go on between them."""
 
@@ -43,6 +47,24 @@ class LogDir:
     @property
     def takes_replicas(self) -> bool:
         return not (self.is_offline or self.is_cordoned)
+
+
+@attrs.frozen(kw_only=True)
+class Storage:
+    """What a broker that stores messages has reported. Without a response, it has no directories."""
+
+    directories: Sequence[LogDir] = ()
+    sizes: Mapping[TopicPartition, int] = attrs.field(factory=dict)
+    """The size of each replica, including those that are still being copied."""
+    cordoned_replicas: Collection[TopicPartition] = ()
+    """The replicas in cordoned directories, whose removal makes no room for new ones."""
+    why_unknown: str | None = None
+
+    @property
+    def rooms(self) -> list[int]:
+        """The bytes that each volume for new replicas can take. The list is empty if that is unknown."""
+        volumes = distinct_volumes(log_dir for log_dir in self.directories if log_dir.takes_replicas)
+        return [volume.usable - volume.total * RESERVE_PERCENT // 100 for volume in volumes or ()]
 
 
 def reported_space(total: int, usable: int) -> Space | None:

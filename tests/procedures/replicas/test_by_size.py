@@ -11,13 +11,12 @@ from quorate.metadata import system
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.protocol.log_dirs import DescribeLogDirsRequest
 from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
+from quorate.metadata.records import PartitionChangeRecord
 from tests.controller.cluster_state import ClusterState
 from tests.procedures.replicas.fake_volumes import Volume
 from tests.procedures.replicas.rig import REPLICA_BYTES, Killed, LaggingCluster
 
 DISK = Volume(total=10 * REPLICA_BYTES)
-
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 
 
 @pytest.fixture
@@ -61,7 +60,7 @@ def keep_deleted_replicas(cluster, monkeypatch, seconds):
     monkeypatch.setattr(LaggingCluster, "_log_dirs", late)
 
 
-async def test_it_waits_for_the_deleted_replicas_so_that_a_second_run_proposes_nothing(cluster, monkeypatch):
+async def test_it_waits_for_deletions_so_that_a_second_run_is_idle(cluster, autojump_clock, monkeypatch):
     keep_deleted_replicas(cluster, monkeypatch, 60)
     result = await rebalance(cluster)
     assert (result["state"], counts(cluster)) == ("complete", [5, 5, 5])
@@ -69,7 +68,7 @@ async def test_it_waits_for_the_deleted_replicas_so_that_a_second_run_proposes_n
     assert (await rebalance(cluster, dry_run=True))["partitions"] == []
 
 
-async def test_space_that_does_not_return_is_no_success(cluster, monkeypatch):
+async def test_space_that_does_not_return_is_no_success(cluster, autojump_clock, monkeypatch):
     keep_deleted_replicas(cluster, monkeypatch, 3600)
     with pytest.raises(Refused, match="outside the band"):
         await rebalance(cluster)
@@ -77,7 +76,9 @@ async def test_space_that_does_not_return_is_no_success(cluster, monkeypatch):
     assert "are not replicas" in cluster.shown[-1]["balance"]["outside"][0]["reason"]
 
 
-async def test_a_resumed_run_makes_no_new_moves_for_space_that_is_yet_to_return(cluster, monkeypatch):
+async def test_a_resumed_run_makes_no_new_moves_for_space_that_is_yet_to_return(
+    cluster, autojump_clock, monkeypatch
+):
     keep_deleted_replicas(cluster, monkeypatch, 60)
     started = []
 
@@ -94,34 +95,43 @@ async def test_a_resumed_run_makes_no_new_moves_for_space_that_is_yet_to_return(
     assert (counts(cluster), len(started)) == ([5, 5, 5], 4)
 
 
-async def test_a_move_that_has_become_invalid_is_dropped(cluster):
-    first, second, *_ = (await rebalance(cluster, dry_run=True))["partitions"]
+async def test_a_move_that_has_become_invalid_is_dropped(cluster, autojump_clock):
+    first, *_, last = (await rebalance(cluster, dry_run=True))["partitions"]
+    (target,) = last["replicas"]
+    change = PartitionChangeRecord(
+        version=1,
+        topic_id=cluster.state.topic("a").id,
+        partition_id=last["partition"],
+        replicas=(target,),
+        isr=(target,),
+        leader=target,
+    )
 
-    def move_second_by_hand(request):
+    def move_last_by_hand(request):
         if isinstance(request, AlterPartitionReassignmentsRequest):
             cluster.after_request = lambda _: None
-            cluster.change("a", partition_id=second["partition"], replicas=(3,), isr=(3,), leader=3)
+            cluster.state.replay([change])
 
-    cluster.after_request = move_second_by_hand
+    cluster.after_request = move_last_by_hand
     assert first in (await rebalance(cluster))["partitions"]
     assert counts(cluster) == [5, 5, 5]
 
 
 @pytest.mark.parametrize("volume", [Volume(), attrs.evolve(DISK, is_offline=True)], ids=["old", "offline"])
-async def test_a_broker_of_an_unknown_fill_is_left_out_and_prevents_success(cluster, volume):
+async def test_a_broker_of_an_unknown_fill_is_left_out_and_prevents_success(cluster, autojump_clock, volume):
     cluster.volumes[3] = [volume]
     with pytest.raises(Refused, match="not measured: broker 3"):
         await rebalance(cluster)
     assert (cluster.shown[-1]["state"], counts(cluster)) == ("incomplete", [6, 6, 3])
 
 
-async def test_it_refuses_if_no_fill_is_known(cluster):
-    cluster.volumes.clear()
+async def test_it_refuses_if_no_fill_is_known(cluster, autojump_clock):
+    cluster.volumes = {id: [Volume()] for id in cluster.volumes}
     with pytest.raises(Refused, match="The fill of no broker is known"):
         await rebalance(cluster, dry_run=True)
 
 
-async def test_a_plan_names_the_broker_that_to_leaves_empty(cluster):
+async def test_a_plan_names_the_broker_that_to_leaves_empty(cluster, autojump_clock):
     plan = await rebalance(cluster, dry_run=True, to="2")
     assert {tuple(move["replicas"]) for move in plan["partitions"]} == {(2,)}
     assert {"broker": 3, "fill": 0.3, "reason": "--to does not name it"} in plan["balance"]["outside"]

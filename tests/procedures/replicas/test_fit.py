@@ -11,11 +11,11 @@ from quorate.cli.terminal.move_options import MoveOptions
 from quorate.cli.terminal.move_steps import MoveCommand
 from quorate.metadata import system
 from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
-from quorate.procedures.replicas.fit import Capacity, NoRoom, Storage
+from quorate.procedures.replicas.fit import Capacity, NoRoom
 from quorate.procedures.replicas.goals import Drain, Factor, Rebalance
 from quorate.procedures.replicas.reading import read_cluster
 from quorate.procedures.replicas.view import Move
-from quorate.procedures.replicas.volumes import LogDir, Space
+from quorate.procedures.replicas.volumes import LogDir, Space, Storage
 from tests.cli.commands.documented_json import check_documented
 from tests.controller.cluster_state import ClusterState
 from tests.procedures.replicas.fake_volumes import Volume

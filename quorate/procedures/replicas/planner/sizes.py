@@ -61,7 +61,9 @@ class SizeLeveller:
         """Returns the mean for each broker, or its rack's own mean if the rule for racks keeps that far away."""
         rack_of = self.layout.racks.of
         reachable = _reachable_fills(self.layout, loads, self.sizes)
-        goals = {rack: fill if abs(fill - mean) > RACK_TOLERANCE else mean for rack, fill in reachable.items()}
+        goals = {
+            rack: fill if abs(fill - mean) > RACK_TOLERANCE else mean for rack, fill in reachable.items()
+        }
         return {id: goals[rack_of[id]] for id in sorted(loads)}
 
     def _serve(self, *, spreads_topics: bool) -> bool:
@@ -92,7 +94,9 @@ class SizeLeveller:
         """Moves the replica whose size is nearest to the missing bytes. Returns False if none can move."""
         layout, source, target = self.layout, self.loads[giver], self.loads[taker]
         spare = (self._offset(giver) + TOLERANCE) * source.total
-        room = min(target.room, (TOLERANCE - self._offset(taker)) * target.total)
+        # Racks can have different goals, but no taker gets fuller than its giver is.
+        points = min(TOLERANCE - self._offset(taker), source.fill - target.fill)
+        room = min(target.room, points * target.total)
         may_take = taker in layout.brokers and taker not in self._givers
         if not may_take or giver in self._takers or min(spare, room) <= 0:
             return False
