@@ -47,16 +47,18 @@ async def hold_election_with_wrong_super_users(quorum: OneVoter) -> None:
         await quorum.cluster.until(lambda: denies(quorum), "our voter has loaded the ACLs, and denies")
         await leader.crash()
         await quorum.until_logged("UNKNOWN_SERVER_ERROR")
-        await quorum.cluster.until(lambda: status_names_the_denial(quorum), "the status names the mistake")
-
-
-async def status_names_the_denial(quorum: OneVoter) -> bool:
-    """Our voter may win the election. Until it resigns for lack of followers, it denies this client too."""
-    # Without a leader the command waits for half of its timeout, and the last option counts.
-    options = (*manual.reach(quorum.cluster), "--timeout", "20")
-    status = await quorum.cluster.try_quorate("quorum", "status", *options)
-    assert status.code != 0
-    return "it denies the requests of Kafka voters" in status.output
+        await quorum.cluster.until(
+            lambda: quorum.ours.has_logged("denies the requests of a Kafka voter"), "it has denied a voter"
+        )
+        # Without a leader the command waits for half of its timeout, and the last option counts.
+        options = (*manual.reach(quorum.cluster), "--timeout", "20")
+        status = await quorum.cluster.try_quorate("quorum", "status", *options)
+        assert status.code != 0
+        # Our voter may win the election. It then denies this client too, and only its log names the cause.
+        is_client_denied = "CLUSTER_AUTHORIZATION_FAILED" in status.err and quorum.ours.has_logged(
+            "-> leader"
+        )
+        assert is_client_denied or "it denies the requests of Kafka voters" in status.output
 
 
 async def denies(quorum: OneVoter) -> bool:
