@@ -43,4 +43,4 @@ async def review_file_plan(session: CommandSession, moves: Sequence[Move]) -> li
 
 
 def _percent(space: Space | None) -> str:
-    return "unknown" if space is None else f"{space.fill:.1%}"
+    return "unknown" if space is None else f"{100 * space.fill:.1f} %"

@@ -50,7 +50,7 @@ class MoveOptions(OptionGroup):
     ] = False
     allow_full_disks: Annotated[
         bool,
-        typer.Option("--allow-full-disks", help="Move replicas even if less than 5% of a disk stays free."),
+        typer.Option("--allow-full-disks", help="Move replicas even if less than 5 % of a disk stays free."),
     ] = False
     state_file: Annotated[
         pathlib.Path | None,

@@ -54,7 +54,7 @@ class Shortfall:
         where = " in its fullest uncordoned log directory" if self.in_fullest_directory else ""
         return (
             f"broker {self.broker} would get {byte_size(self.needed)}, which is "
-            f"{byte_size(self.needed - self.room)} more than fits{where} if {RESERVE_PERCENT}% stays free"
+            f"{byte_size(self.needed - self.room)} more than fits{where} if {RESERVE_PERCENT} % stays free"
         )
 
 
@@ -107,8 +107,8 @@ class Capacity:
         if round(100 * (after - before), 6) < _FULLER_POINTS:
             return []
         warning = (
-            f"this plan evens out replica counts, and leaves broker {id} {after:.1%} full, while the fullest "
-            f"broker is now {before:.1%} full. To even out the disks instead, add --by size"
+            f"this plan evens out replica counts, and leaves broker {id} {100 * after:.1f} % full, while the "
+            f"fullest broker is now {100 * before:.1f} % full. To even out the disks instead, add --by size"
         )
         return [warning]
 

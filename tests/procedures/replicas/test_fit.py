@@ -1,6 +1,7 @@
 """Moves that do not fit on the receivers' disks, and the nearest ones that do."""
 
 import json
+import re
 
 import pytest
 import trio
@@ -70,7 +71,7 @@ def disk_warnings(cluster):
 
 
 def rows(text):
-    return [line.split() for line in text.splitlines()]
+    return [re.split(" {2,}", line) for line in text.splitlines()]
 
 
 def once_a_batch_starts(cluster, action):
@@ -92,7 +93,9 @@ async def test_a_plan_must_leave_five_percent_free(autojump_clock, make, goal, c
     for options in ({"dry_run": True}, {"yes": False}, {"throttle": 100, "batch_size": 1}):
         with pytest.raises(NoRoom, match="The plan does not fit") as refusal:
             await run(cluster, goal, **options)
-        assert refusal.value.why == "broker 2 would get 1.4 KiB, which is 1 B more than fits if 5% stays free"
+        assert (
+            refusal.value.why == "broker 2 would get 1.4 KiB, which is 1 B more than fits if 5 % stays free"
+        )
         assert "--allow-full-disks" in refusal.value.remedy
     assert (replicas(cluster), cluster.configs(), cluster.state_file.exists()) == ([(1,), (1,)], {}, False)
 
@@ -100,7 +103,7 @@ async def test_a_plan_must_leave_five_percent_free(autojump_clock, make, goal, c
     capsys.readouterr()
     await run(cluster, goal)
     assert all(2 in assigned for assigned in replicas(cluster))
-    assert ["2", "81.0%", "95.0%"] in rows(capsys.readouterr().err)
+    assert ["2", "81.0 %", "95.0 %"] in rows(capsys.readouterr().err)
     assert not disk_warnings(cluster)
 
 
@@ -115,7 +118,9 @@ async def test_a_plan_shows_the_fill_before_and_after(autojump_clock, make, monk
     asked = []
     monkeypatch.setattr(move_steps, "confirm", lambda report, _: asked.extend(report))
     await run(cluster, yes=False)
-    assert [(1, "14.0%", "0.0%"), (2, "10.0%", "24.0%")] in [getattr(part, "rows", None) for part in asked]
+    assert [(1, "14.0 %", "0.0 %"), (2, "10.0 %", "24.0 %")] in [
+        getattr(part, "rows", None) for part in asked
+    ]
 
 
 async def test_the_override_warns_and_is_kept_for_a_resumed_move(autojump_clock, make):
@@ -263,7 +268,7 @@ async def test_reordering_and_dropping_replicas_need_no_room(autojump_clock, mak
     ("source", "receiver", "after"),
     [
         (Volume(), Volume(), ["2", "unknown", "unknown"]),
-        (Volume(is_offline=True), with_room(0), ["2", "95.0%", "unknown"]),
+        (Volume(is_offline=True), with_room(0), ["2", "95.0 %", "unknown"]),
     ],
     ids=["space", "size"],
 )
