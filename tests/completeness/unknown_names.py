@@ -125,6 +125,8 @@ FAILS: Final = {
     "topics describe --topic absent": _NO_TOPIC,
     f"topics describe --topic-id {_ID}": "No topic has this id",
     "topics list --profile absent": "no profile named absent",
+    "topics sizes --broker 999": "Broker 999 is not listed",
+    "topics sizes --by absent": "--by",
     "users alter --delete-config SCRAM-SHA-256 --user absent": "absent",
     "users alter --user future --delete-config absent": "absent",
     "users alter --password secret --user absent": "--create",
