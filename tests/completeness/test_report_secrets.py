@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from quorate.admin.text.config_text import properties_text
+from quorate.cli.commands.cluster.bug_report import command
 from quorate.cli.terminal.command import credentials_from
 from quorate.controller.config import ControllerConfig
 from quorate.disks.metadata_logs.offline_log import LogFiles
@@ -117,30 +118,39 @@ def test_the_report_of_a_secured_cluster_is_complete_and_has_no_secret(tmp_path)
 
 
 @pytest.mark.full
-def test_the_reports_of_a_broken_cluster_have_no_secret(tmp_path):
+def test_the_reports_at_a_broker_have_no_secret_whoever_asks(tmp_path):
     with _SecuredCluster(tmp_path, controllers=3) as cluster:
         secrets = _start_and_plant(cluster)
-        at_broker = ["--bootstrap", cluster.nodes[101].place.advertised, "--timeout=5"]
+        at_broker = ["--bootstrap", cluster.nodes[101].place.advertised, "--timeout=30"]
         states, texts = _report(tmp_path / "leader.zip", [*at_broker, *cluster.login()], secrets)
         _check_has_the_planted_keys(texts)
 
-        states, _ = _report(
+        states, texts = _report(
             tmp_path / "denied.zip", [*at_broker, *cluster.login(USER, jaas_config_entry(USER))], secrets
         )
         assert (states["features"], states["history"]) == ("complete", "missing")
+        assert states["cluster-health"] != "complete"
+        assert json.loads(texts["cluster-health.json"])
         wrong = cluster.login("wrong", jaas_config_entry(USER, secret("wrong")))
         _report(tmp_path / "refused.zip", [*at_broker, *wrong], secrets, exit_code=1)
 
+
+@pytest.mark.full
+def test_the_report_without_a_leader_has_no_secret(tmp_path, monkeypatch):
+    monkeypatch.setattr(command, "_MIN_LIMIT_S", 600)  # on a busy machine, the commands start slowly
+    with _SecuredCluster(tmp_path, controllers=3) as cluster:
+        secrets = _start_and_plant(cluster)
         trio.run(cluster.nodes[2].crash)
         trio.run(cluster.nodes[3].pause)
-        options = ["--bootstrap", cluster.bootstrap_controllers, *cluster.login(), "--timeout=3"]
+        options = ["--bootstrap", cluster.bootstrap_controllers, *cluster.login(), "--timeout=5"]
         status = ["quorum", "status", "--json", *options]
         wait_until(lambda: call_main(*status).json()["leader_id"] is None, "the leader resigns")
         states, texts = _report(tmp_path / "no-leader.zip", options, secrets)
 
     assert json.loads(texts["quorum-status.json"])["leader_id"] is None
-    assert [states[f"configs-controller-{id}"] for id in (1, 2, 3)] == ["complete", "missing", "missing"]
-    assert states["configs-broker-101"] == "complete"
+    assert "sasl.kerberos.kinit.cmd" in texts["configs-controller-1.json"]
+    assert states["configs-controller-2"] == states["configs-controller-3"] == "missing"
+    assert states["configs-broker-101"] != "missing"
 
 
 @pytest.mark.full

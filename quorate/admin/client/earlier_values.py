@@ -10,6 +10,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.config_impact import broker_addresses
 from quorate.admin.client.configs import resources_request
 from quorate.admin.client.guardrails import REQUEST_ERRORS
@@ -20,7 +21,7 @@ from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.changes import StoredConfigs
 from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.configs import DescribeConfigsResponse, DescribeConfigsResult
 from quorate.network.addresses import Address
 from quorate.network.sides import Side
@@ -85,10 +86,21 @@ async def node_addresses(session: Session, ids: Iterable[str]) -> dict[str, Addr
     if session.has_own_settings(Side.BROKERS):  # which may fit another listener
         addresses |= await broker_addresses(ClusterReader(session))
     if wanted - addresses.keys():
+        addresses = await _controller_addresses(session) | addresses
+    if wanted - addresses.keys():
         # A Kafka controller lists only controllers. This request finds a broker, or reports that one is needed.
         listed = await session.read(NO_TOPICS)
         addresses |= {str(broker.node_id): Address(broker.host, broker.port) for broker in listed.brokers}
     return {id: address for id, address in addresses.items() if id in wanted}
+
+
+async def _controller_addresses(session: Session) -> dict[str, Address]:
+    """Returns the registered controllers, of which Metadata lists only the active one. A broker lists none."""
+    try:
+        listed = await session.client.call_any(LIST_CONTROLLERS, session.timeout_ms)
+    except RequestRejected:
+        return {}
+    return {str(node.broker_id): Address(node.host, node.port) for node in listed.brokers}
 
 
 def _stored(result: DescribeConfigsResult) -> StoredConfigs:

@@ -33,8 +33,8 @@ _SETTINGS_OPTIONS: Final = ("--command-config", *(side.option for side in Side))
 _WIDTH: Final = 79
 _GAPS_SHOWN: Final = 3
 _NOTICE: Final = (
-    "The report has no passwords, keys or tokens. It does have names and addresses: of hosts, files, topics, users "
-    "and other principals. Read it before you share it."
+    "The report has no passwords, keys or tokens. It does have names and addresses, such as those of hosts, files, "
+    "topics and users. Read it before you share it."
 )
 
 
@@ -131,18 +131,24 @@ def _lines(file: pathlib.Path, size: int, parts: Sequence[Part]) -> Iterator[str
     yield ""
     incomplete = [part for part in parts if part.state is not State.COMPLETE]
     if incomplete:
-        yield "Could not read:"
-        for part in incomplete:
-            yield f"  {part.query.name}"
-            for gap in part.gaps[:_GAPS_SHOWN]:
-                yield from _wrapped(gap, initial_indent="    - ", subsequent_indent="      ", max_lines=4)
-            if part.gaps[_GAPS_SHOWN:]:
-                yield "    - and more, which report.json in the archive lists"
+        yield from _gap_lines(incomplete)
         yield ""
     yield f"Wrote {file} ({size:,} bytes)."
     if incomplete:
         yield f"The report is incomplete: {len(incomplete)} of its {len(parts)} parts could not be read in full."
     yield from _wrapped(_NOTICE)
+
+
+def _gap_lines(parts: Sequence[Part]) -> Iterator[str]:
+    """Says what the parts lack. Those with the same reasons share one entry."""
+    yield "Could not read in full:"
+    for gaps in dict.fromkeys(part.gaps for part in parts):
+        names = ", ".join(part.query.name for part in parts if part.gaps == gaps)
+        yield from _wrapped(names, initial_indent="  ", subsequent_indent="  ")
+        for gap in gaps[:_GAPS_SHOWN]:
+            yield from _wrapped(gap, initial_indent="    - ", subsequent_indent="      ", max_lines=4)
+        if gaps[_GAPS_SHOWN:]:
+            yield "    - and more, which report.json in the archive lists"
 
 
 def _wrapped(text: str, **layout: Any) -> list[str]:
