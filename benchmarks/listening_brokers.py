@@ -10,10 +10,12 @@ from typing import Any, Final
 import attrs
 import trio
 
+from benchmarks.controllers.clusters import MIN_ISR
 from quorate.admin.client.cluster_values import Selection, Topic
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import open_session
-from quorate.metadata.protocol import cluster, configs, log_dirs
+from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.protocol import cluster, configs, credentials, log_dirs
 from quorate.metadata.protocol.table import RequestFrame, decode_request, encode_response, offered
 from quorate.metadata.reporting import CollectedWarnings
 from quorate.network.addresses import parse_servers
@@ -24,6 +26,7 @@ _APIS: Final = (
     cluster.ApiVersionsRequest,
     cluster.MetadataRequest,
     configs.DescribeConfigsRequest,
+    credentials.DescribeUserScramCredentialsRequest,
     log_dirs.DescribeLogDirsRequest,
 )
 _PRODUCE: Final = cluster.ApiVersion(api_key=0, min_version=3, max_version=13)
@@ -35,6 +38,7 @@ class ListeningBrokers:
     """Each has one log directory, which is half full unless `fills` says otherwise."""
 
     cluster_id: str | None
+    controllers: str
     fills: dict[int, float] = attrs.Factory(dict)
     topics: defaultdict[int, list[log_dirs.DescribeLogDirsTopic]] = attrs.Factory(lambda: defaultdict(list))
     _rng: random.Random = attrs.Factory(lambda: random.Random(0))
@@ -67,6 +71,22 @@ class ListeningBrokers:
                         encode_response(frame.api_key, frame.api_version, frame.correlation_id, response)
                     )
 
+    def _configs(self, resource: configs.DescribeConfigsResource) -> configs.DescribeConfigsResult:
+        settings = (
+            ("min.insync.replicas", str(MIN_ISR), ConfigSource.DYNAMIC_DEFAULT_BROKER),
+            ("controller.quorum.bootstrap.servers", self.controllers, ConfigSource.STATIC_BROKER),
+        )
+        described = (
+            configs.DescribeConfigsResourceResult(
+                name=name, value=value, config_source=source, read_only=False, is_sensitive=False
+            )
+            for name, value, source in settings
+            if name in (resource.configuration_keys or [name])
+        )
+        return configs.DescribeConfigsResult(
+            resource_type=resource.resource_type, resource_name=resource.resource_name, configs=(*described,)
+        )
+
     def _response(self, id: int, frame: RequestFrame) -> Any:
         match request := frame.body:
             case cluster.ApiVersionsRequest():
@@ -76,13 +96,9 @@ class ListeningBrokers:
             case cluster.MetadataRequest():
                 return cluster.MetadataResponse(cluster_id=self.cluster_id)
             case configs.DescribeConfigsRequest():
-                results = (
-                    configs.DescribeConfigsResult(
-                        resource_type=resource.resource_type, resource_name=resource.resource_name
-                    )
-                    for resource in request.resources
-                )
-                return configs.DescribeConfigsResponse(results=(*results,))
+                return configs.DescribeConfigsResponse(results=(*map(self._configs, request.resources),))
+            case credentials.DescribeUserScramCredentialsRequest():
+                return credentials.DescribeUserScramCredentialsResponse()
             case _:
                 directory = log_dirs.DescribeLogDirsResult(
                     log_dir="/data",
@@ -97,7 +113,7 @@ class ListeningBrokers:
 async def listening_brokers(servers: str) -> AsyncIterator[ListeningBrokers]:
     """Listens at the address of each broker that is registered with this controller."""
     async with open_session(parse_servers([servers]), reporter=CollectedWarnings()) as session:
-        reader, brokers = ClusterReader(session), ListeningBrokers(await session.cluster_id())
+        reader, brokers = ClusterReader(session), ListeningBrokers(await session.cluster_id(), servers)
         registered = (await reader.brokers()).by_id
         await reader.scan(brokers.add_replicas, Selection.ALL)
     async with trio.open_nursery() as nursery:

@@ -11,6 +11,7 @@ from quorate.admin.text.wording import byte_size, node_names, plural
 from quorate.metadata.explained import ExplainedError
 from quorate.network.addresses import Address
 from quorate.procedures.health.findings import Survey
+from quorate.procedures.replicas.band import TOLERANCE
 from quorate.procedures.replicas.disks import Disks, read_disks
 from quorate.procedures.replicas.largest import SizeTotals, Unit
 from quorate.procedures.replicas.volumes import HIGH_FILL, Space, is_same_volume
@@ -18,8 +19,6 @@ from quorate.procedures.replicas.volumes import HIGH_FILL, Space, is_same_volume
 _DETAILED: Final = 3
 """Only the fullest directories are described, because their brokers must list all their replicas for that."""
 _TOPICS: Final = 3
-_BAND: Final = 0.05
-"""A rebalance by size leaves a broker alone that is this near to the mean fill."""
 _GUIDE: Final = "docs/operations.md#find-out-which-disk-is-filling"
 _MORE_SPACE: Final = "add disk space or brokers, or lower the retention of large topics"
 
@@ -108,7 +107,7 @@ def _advice(full: FullDirectory, disks: Mapping[int, Disks], bootstrap: Address 
     roomy = [
         (log_dir.space.fill, log_dir.path)
         for log_dir in disks[full.broker].directories
-        if log_dir.takes_replicas and log_dir.space and log_dir.space.fill < HIGH_FILL - _BAND
+        if log_dir.takes_replicas and log_dir.space and log_dir.space.fill < HIGH_FILL - TOLERANCE
     ]
     if roomy:
         fill, path = min(roomy)
@@ -134,7 +133,7 @@ def _can_give(broker: int, disks: Mapping[int, Disks]) -> bool:
     mean = sum(space.used for space in spaces.values()) / sum(space.total for space in spaces.values())
     excess = spaces[broker].fill - mean
     lacks = [mean - space.fill for id, space in spaces.items() if space.fill < mean and _can_take(disks[id])]
-    return excess > 0 and any(max(excess, lack) > _BAND for lack in lacks)
+    return excess > 0 and any(max(excess, lack) > TOLERANCE for lack in lacks)
 
 
 def _can_take(disks: Disks) -> bool:
