@@ -9,6 +9,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.client import running_brokers
+from quorate.admin.client.broker_kinds import read_kinds
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.cluster_values import Gap, Partition
 from quorate.admin.client.marks import read_marks
@@ -18,18 +19,15 @@ from quorate.admin.client.reassignments import read_reassignments
 from quorate.admin.client.session import Session
 from quorate.admin.client.topic_batches import in_parts
 from quorate.admin.text.partition_files import TopicPartition
-from quorate.cluster.node_client import API_VERSIONS
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.printable import concatenated
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from quorate.network.cluster_client import NoResponse
-from quorate.network.connection import Failure
 from quorate.procedures.replicas.checks import broker_names, partition_names
 from quorate.procedures.replicas.disks import Disks, read_cordons, read_disks
 from quorate.procedures.replicas.unlisted import BrokerStatus, read_unlisted
 from quorate.procedures.replicas.view import Broker, Move, View
 
-_PRODUCE: Final = 0
 _USUAL_FACTOR: Final = 3
 """Only partitions with fewer replicas are checked against min.insync.replicas, which is rarely higher."""
 
@@ -143,18 +141,8 @@ def _is_in_sync(broker: int, partitions: Iterable[Partition]) -> bool:
 
 async def _lightweight_brokers_in_mixed_cluster(session: Session, brokers: BrokerList) -> list[int]:
     """Returns the lightweight brokers if Kafka brokers exist too. The controller then rejects them in assignments."""
-    lightweight = [id for id, broker in brokers.by_id.items() if broker.kind == "lightweight"]
-    has_kafka = any(broker.kind == "kafka" for broker in brokers.by_id.values())
-    # Kafka nodes do not report a broker's kind, so ask each broker whether it supports Produce.
-    of_unknown_kind = {id: address for id, address in brokers.running.items() if not brokers.by_id[id].kind}
-    for id, response in (await session.call_each(of_unknown_kind, lambda _: API_VERSIONS)).items():
-        if isinstance(response, Failure):
-            continue
-        if any(api.api_key == _PRODUCE for api in response.api_keys):
-            has_kafka = True
-        else:
-            lightweight.append(id)
-    return lightweight if has_kafka else []
+    kinds = await read_kinds(session, brokers, brokers.running)
+    return [id for id in kinds if kinds[id] == "lightweight"] if "kafka" in kinds.values() else []
 
 
 async def with_min_isr(session: Session, reading: Reading, topics: Collection[str]) -> View:
