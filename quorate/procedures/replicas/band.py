@@ -11,8 +11,6 @@ from quorate.procedures.replicas.volumes import Storage, combined_space
 
 TOLERANCE: Final = 0.05
 """How far a broker's fill may be from the mean."""
-RACK_TOLERANCE: Final = 0.04
-"""If a rack's mean has to be further than this from the cluster's, its brokers cannot all get into the band."""
 
 
 @attrs.define(kw_only=True)

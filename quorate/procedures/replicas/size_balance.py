@@ -7,7 +7,6 @@ import attrs
 
 from quorate.admin.text.wording import byte_size
 from quorate.procedures.replicas.band import (
-    RACK_TOLERANCE,
     Load,
     broker_loads,
     mean_fill,
@@ -19,6 +18,8 @@ from quorate.procedures.replicas.checks import partition_names
 from quorate.procedures.replicas.view import Move, View
 from quorate.procedures.replicas.volumes import HIGH_FILL, combined_space, distinct_volumes
 
+_NOTABLE_OFFSET: Final = 0.03
+"""A rack whose mean is this far from the cluster's leaves its brokers little of the band."""
 _NOTABLE_SHARE: Final = 0.02
 """Other files are worth a mention if they take this much more of a broker's volumes than of another's."""
 
@@ -111,7 +112,7 @@ def _other_files(view: View, loads: Mapping[int, Load]) -> dict[int, int]:
 def _rack_reasons(view: View, loads: Mapping[int, Load], broker: int, mean: float) -> list[str]:
     racks = view.racks
     rack_mean = mean_fill([load for id, load in loads.items() if racks[id] == racks[broker]])
-    if abs(rack_mean - mean) <= RACK_TOLERANCE or (rack_mean > mean) != (loads[broker].fill > mean):
+    if abs(rack_mean - mean) <= _NOTABLE_OFFSET or (rack_mean > mean) != (loads[broker].fill > mean):
         return []
     return [f"its rack {racks[broker]!r} is {rack_mean:.1%} full, and partitions keep their racks"]
 

@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from quorate.procedures.replicas.band import RACK_TOLERANCE, TOLERANCE, Load, mean_fill, members
+from quorate.procedures.replicas.band import TOLERANCE, Load, mean_fill, members
 from quorate.procedures.replicas.planner.layout import Layout
 
 type _Replica = tuple[int, int]
@@ -61,9 +61,7 @@ class SizeLeveller:
         """Returns the mean for each broker, or its rack's own mean if the rule for racks keeps that far away."""
         rack_of = self.layout.racks.of
         reachable = _reachable_fills(self.layout, loads, self.sizes)
-        goals = {
-            rack: fill if abs(fill - mean) > RACK_TOLERANCE else mean for rack, fill in reachable.items()
-        }
+        goals = {rack: fill if abs(fill - mean) > TOLERANCE else mean for rack, fill in reachable.items()}
         return {id: goals[rack_of[id]] for id in sorted(loads)}
 
     def _serve(self, *, spreads_topics: bool) -> bool:
@@ -105,9 +103,7 @@ class SizeLeveller:
             size = self.sizes[partition]
             if size > room or not self._may_move(partition, giver, taker):
                 continue
-            # A topic's partitions have similar sizes, so the largest topic would otherwise pile up on one taker.
-            counts = layout.counts(layout.topic_of[partition])
-            if spreads_topics and counts[taker] > counts[giver] * max(1, target.total / source.total):
+            if spreads_topics and self._piles_up(partition, giver, taker):
                 continue
             layout.shift(partition, giver, taker)
             source.used -= freed
@@ -117,6 +113,11 @@ class SizeLeveller:
             self._takers.add(taker)
             return True
         return False
+
+    def _piles_up(self, partition: int, giver: int, taker: int) -> bool:
+        """A topic's partitions have similar sizes, so the largest topic would tend to gather on one taker."""
+        counts = self.layout.counts(self.layout.topic_of[partition])
+        return counts[taker] > counts[giver] * max(1, self.loads[taker].total / self.loads[giver].total)
 
     def _may_move(self, partition: int, giver: int, taker: int) -> bool:
         replicas = self.layout.replicas[partition]
