@@ -12,6 +12,7 @@ from quorate.metadata.command_errors import Refused
 from quorate.metadata.protocol.log_dirs import DescribeLogDirsRequest
 from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
 from quorate.metadata.records import PartitionChangeRecord
+from tests.cli.commands.documented_json import check_documented
 from tests.controller.cluster_state import ClusterState
 from tests.procedures.replicas.fake_volumes import Volume
 from tests.procedures.replicas.rig import REPLICA_BYTES, Killed, LaggingCluster
@@ -73,6 +74,7 @@ async def test_space_that_does_not_return_is_no_success(cluster, autojump_clock,
     with pytest.raises(Refused, match="outside the band"):
         await rebalance(cluster)
     assert (cluster.shown[-1]["state"], counts(cluster)) == ("incomplete", [5, 5, 5])
+    check_documented("partitions rebalance --by size", cluster.shown[-1])
     assert "are not replicas" in cluster.shown[-1]["balance"]["outside"][0]["reason"]
 
 
