@@ -22,6 +22,10 @@ def byte_size(count: int) -> str:
     return f"{size:,.1f} {unit}"
 
 
+def percent(share: float, digits: int = 1) -> str:
+    return f"{100 * share:.{digits}f} %"
+
+
 def first_names(names: Sequence[str], limit: int = 10) -> str:
     """Lists the first names and counts the rest, as in `a, b and 3 more`."""
     omitted = len(names) - limit

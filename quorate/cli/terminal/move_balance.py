@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from quorate.admin.text.wording import node_names
+from quorate.admin.text.wording import node_names, percent
 from quorate.metadata.command_errors import Refused
 from quorate.procedures.replicas.band import TOLERANCE
 from quorate.procedures.replicas.size_balance import Balance
@@ -13,13 +13,13 @@ def balance_lines(balance: Balance, *, is_forecast: bool) -> list[str]:
     lines = [
         f"Broker {outlier.broker} is left out, because its fill is unknown: {outlier.why}."
         if outlier.fill is None
-        else f"Broker {outlier.broker} {verb} {outlier.fill:.1%} full, outside the band: {outlier.why}."
+        else f"Broker {outlier.broker} {verb} {percent(outlier.fill)} full, outside the band: {outlier.why}."
         for outlier in balance.outliers
     ]
     lines += [f"Broker {id} is left out, because it takes no replicas." for id in balance.left_out]
     if balance.mean is None:
         return lines
-    band = f"within {TOLERANCE * 100:.0f} points of the mean fill, {balance.mean:.1%}"
+    band = f"within {TOLERANCE * 100:.0f} points of the mean fill, {percent(balance.mean)}"
     if balance.is_reached:
         return [*lines, f"Every {'other ' if lines else ''}broker {verb} {band}."]
     return [f"The band is {band}.", *lines]

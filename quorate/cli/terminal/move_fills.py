@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from quorate.admin.text.table import Table
+from quorate.admin.text.wording import percent
 from quorate.cli.terminal.command import CommandSession
 from quorate.cli.terminal.output import say
 from quorate.procedures.replicas.fit import Fill, overflow_warnings
@@ -43,4 +44,4 @@ async def review_file_plan(session: CommandSession, moves: Sequence[Move]) -> li
 
 
 def _percent(space: Space | None) -> str:
-    return "unknown" if space is None else f"{100 * space.fill:.1f} %"
+    return "unknown" if space is None else percent(space.fill)

@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.text.wording import byte_size
+from quorate.admin.text.wording import byte_size, percent
 from quorate.procedures.replicas.band import (
     Load,
     broker_loads,
@@ -114,7 +114,7 @@ def _rack_reasons(view: View, loads: Mapping[int, Load], broker: int, mean: floa
     rack_mean = mean_fill([load for id, load in loads.items() if racks[id] == racks[broker]])
     if abs(rack_mean - mean) <= _NOTABLE_OFFSET or (rack_mean > mean) != (loads[broker].fill > mean):
         return []
-    return [f"its rack {racks[broker]!r} is {rack_mean:.1%} full, and partitions keep their racks"]
+    return [f"its rack {racks[broker]!r} is {percent(rack_mean)} full, and partitions must stay spread"]
 
 
 def _why_full(view: View, broker: int, other_files: Mapping[int, int]) -> list[str]:
@@ -139,7 +139,9 @@ def _why_empty(
         return ["--to does not name it"]
     directories = [log_dir for log_dir in view.storage[broker].directories if log_dir.takes_replicas]
     if high := [log_dir.path for log_dir in directories if log_dir.space and log_dir.space.is_high]:
-        return [f"it takes no replicas while {', '.join(high)} is above {HIGH_FILL:.0%} and not cordoned"]
+        return [
+            f"it takes no replicas while {', '.join(high)} is above {percent(HIGH_FILL, 0)} and not cordoned"
+        ]
     arriving = sum(partition_size(view, move.topic_partition) for move in moves if broker in move.receivers)
     volumes = distinct_volumes(view.storage[broker].directories) or ()
     if len(volumes) > 1 and arriving + needed > room(view.storage[broker]):

@@ -6,12 +6,14 @@ import trio
 
 from quorate.cli.commands.partitions.rebalance import Measure, rebalance_topics
 from quorate.cli.terminal import move_steps
+from quorate.cli.terminal.move_balance import balance_lines
 from quorate.cli.terminal.move_options import MoveOptions
 from quorate.metadata import system
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.protocol.log_dirs import DescribeLogDirsRequest
 from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
 from quorate.metadata.records import PartitionChangeRecord
+from quorate.procedures.replicas.size_balance import Balance, Outlier
 from tests.cli.commands.documented_json import check_documented
 from tests.controller.cluster_state import ClusterState
 from tests.procedures.replicas.fake_volumes import Volume
@@ -138,3 +140,15 @@ async def test_a_plan_names_the_broker_that_to_leaves_empty(cluster, autojump_cl
     assert {tuple(move["replicas"]) for move in plan["partitions"]} == {(2,)}
     assert {"broker": 3, "fill": 0.3, "reason": "--to does not name it"} in plan["balance"]["outside"]
     assert counts(cluster) == [9, 3, 3]
+
+
+def test_the_verdict_speaks_of_every_broker_only_if_all_are_known_to_be_in_the_band():
+    even = Balance(mean=0.5, outliers=[], left_out=[])
+    assert balance_lines(even, is_forecast=False) == [
+        "Every broker is within 5 points of the mean fill, 50.0 %."
+    ]
+    silent = attrs.evolve(even, outliers=[Outlier(broker=3, fill=None, why="it is not running")])
+    assert balance_lines(silent, is_forecast=False) == [
+        "The band is within 5 points of the mean fill, 50.0 %.",
+        "Broker 3 is left out, because its fill is unknown: it is not running.",
+    ]

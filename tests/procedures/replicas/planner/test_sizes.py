@@ -135,7 +135,7 @@ def test_a_small_rack_is_levelled_around_its_own_mean_even_if_one_partition_coul
     cluster = cluster_of("aabbbb", *spread, (10, (1,)))
     assert used_after(cluster)[:2] == [pytest.approx(705, abs=50)] * 2
     balance = judge(cluster.view(), plan_by_size(cluster.view()), None)
-    assert "its rack 'a' is 70.5% full" in balance.outliers[0].why
+    assert "its rack 'a' is 70.5 % full" in balance.outliers[0].why
 
 
 def test_a_giant_replica_stays_and_is_named():
@@ -166,7 +166,7 @@ def test_a_full_directory_stops_its_broker_from_taking_until_it_is_cordoned():
     view = cluster_of("--", *[(50, (0,))] * 18).view()
     blocked = with_directories(view, 1, 100, 1000)
     assert plan_by_size(blocked) == []
-    assert "/d0 is above 85%" in judge(blocked, [], None).outliers[1].why
+    assert "/d0 is above 85 %" in judge(blocked, [], None).outliers[1].why
     assert plan_by_size(with_directories(view, 1, 100, 1000, cordoned=0))
 
 
