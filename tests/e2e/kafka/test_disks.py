@@ -18,8 +18,9 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.full]
 @pytest.fixture(scope="module", params=[Kind.KAFKA, Kind.QUORATE], ids=lambda kind: kind.value)
 def cluster(request, tmp_path_factory):
     needs("java")
+    lightweight = (201,) if request.param is Kind.QUORATE else ()
     layout = Layout(
-        controller_kind=request.param, controllers=1, brokers=2, log_dirs=2, lightweight_ids=(201,)
+        controller_kind=request.param, controllers=1, brokers=2, log_dirs=2, lightweight_ids=lightweight
     )
     with (
         Jvm(layout.version, ["-Xmx1g"]) as host,
@@ -39,7 +40,8 @@ def test_commands_show_the_sizes_of_kafka_brokers(cluster):
     brokers = quorate("brokers", "describe", *at).checked().json()["brokers"]
     sizes = quorate("topics", "sizes", *at).checked().json()
 
-    assert {broker["id"]: len(broker["log_dirs"]) for broker in brokers} == {101: 2, 102: 2, 201: 0}
+    counts = {broker["id"]: len(broker["log_dirs"]) for broker in brokers}
+    assert counts == {101: 2, 102: 2} | dict.fromkeys(cluster.layout.lightweight_ids, 0)
     assert all(0 < log_dir["free_bytes"] < log_dir["total_bytes"] for log_dir in brokers[0]["log_dirs"])
     assert sizes["complete"]
     assert [(size["topic"], size["replicas"]) for size in sizes["largest"]] == [("orders", 4), ("audit", 1)]
