@@ -11,7 +11,7 @@ import attrs
 
 from quorate.admin.text.partition_files import TopicPartition
 from quorate.procedures.replicas.view import Broker, Move, View
-from quorate.procedures.replicas.volumes import LogDir, Space, Storage
+from quorate.procedures.replicas.volumes import HIGH_FILL, LogDir, Space, Storage
 
 SHAPES: Final = (
     "log-normal",
@@ -76,17 +76,31 @@ class DrawnCluster:
         """
         used = self.used()
         mean = sum(used.values()) / sum(self.capacity.values())
-        racks = set(self.racks.values())
-        groups = [[*used]]
-        if all(
-            len(ids) == len(racks) == len({*map(self.racks.get, ids)}) for ids in self.assignments.values()
-        ):
-            groups = [[id for id in used if self.racks[id] == rack] for rack in racks]
 
         def beyond(group: Sequence[int], sign: int) -> float:
             return sum(max(0, sign * used[id] - (sign * mean + BAND) * self.capacity[id]) for id in group)
 
-        return sum(max(beyond(group, 1), beyond(group, -1)) for group in groups)
+        return sum(max(beyond(group, 1), beyond(group, -1)) for group in self._groups())
+
+    def is_hopeless(self) -> bool:
+        """Tells whether a rack has too many or too few bytes for the band, even if replicas could be divided."""
+        used, fills = self.used(), self.fills()
+        mean = sum(used.values()) / sum(self.capacity.values())
+        highest = {id: min(mean + BAND, fill if fill > HIGH_FILL else 1) for id, fill in fills.items()}
+        return any(
+            sum(used[id] - highest[id] * self.capacity[id] for id in group) > 0
+            or sum(used[id] - (mean - BAND) * self.capacity[id] for id in group) < 0
+            for group in self._groups()
+        )
+
+    def _groups(self) -> list[list[int]]:
+        """The groups of brokers that no bytes can leave."""
+        racks = set(self.racks.values())
+        if all(
+            len(ids) == len(racks) == len({*map(self.racks.get, ids)}) for ids in self.assignments.values()
+        ):
+            return [[id for id in self.capacity if self.racks[id] == rack] for rack in racks]
+        return [[*self.capacity]]
 
     def _log_dirs(self, total: int, used: int) -> list[LogDir]:
         """Equally full directories, whose sizes differ a little, so that they count as separate volumes."""

@@ -24,6 +24,7 @@ class _Trial:
     cpu_s: float
     is_in_band: bool
     is_final: bool
+    is_hopeless: bool
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -51,6 +52,7 @@ async def run(arguments: argparse.Namespace) -> dict[str, Any]:
         if trials:
             results[shape] |= {
                 "ended_in_band": sum(trial.is_in_band for trial in trials),
+                "impossible": sum(trial.is_hopeless for trial in trials),
                 "second_plan_empty": sum(trial.is_final for trial in trials),
                 "median_moves": statistics.median(trial.moves for trial in trials),
                 "median_bytes_per_bound": statistics.median(trial.ratio for trial in trials),
@@ -73,5 +75,6 @@ def _try(cluster: DrawnCluster) -> _Trial:
         ratio=cluster.copied_bytes(moves) / cluster.lower_bound(),
         cpu_s=cpu_s,
         is_in_band=not after.lower_bound(),
+        is_hopeless=cluster.is_hopeless(),
         is_final=not goal.plan(after.view(), None),
     )

@@ -121,7 +121,10 @@ def test_uneven_clusters_end_in_the_band_and_stay_there(seeds):
         mean = sum(after.used().values()) / sum(after.capacity.values())
         outside = [id for id, fill in after.fills().items() if abs(fill - mean) > BAND]
         assert [outlier.broker for outlier in judge(cluster.view(), moves, None).outliers] == outside
-        ended_in_band.append(not outside and not plan_by_size(after.view()))
+        if cluster.is_hopeless():
+            assert outside
+        else:
+            ended_in_band.append(not outside and not plan_by_size(after.view()))
     assert sum(ended_in_band) >= 0.95 * len(ended_in_band) > 0
 
 
