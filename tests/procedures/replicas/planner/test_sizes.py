@@ -167,10 +167,10 @@ def test_a_cordoned_or_marked_broker_gives_but_is_not_filled():
 
 def test_a_full_directory_stops_its_broker_from_taking_until_it_is_cordoned():
     view = cluster_of("--", *[(50, (0,))] * 18).view()
-    blocked = with_directories(view, 1, 100, 1000)
+    blocked = with_directories(view, 1, 140, 1000)
     assert plan_by_size(blocked) == []
     assert "/d0 is above 85 %" in judge(blocked, [], None).outliers[1].why
-    assert plan_by_size(with_directories(view, 1, 100, 1000, cordoned=0))
+    assert plan_by_size(with_directories(view, 1, 140, 1000, cordoned=0))
 
 
 def test_a_replica_that_is_catching_up_counts_in_full():
