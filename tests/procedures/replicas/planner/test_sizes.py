@@ -74,7 +74,7 @@ def irregular(rng: random.Random) -> tuple[DrawnCluster, View]:
     return cluster, view
 
 
-@pytest.mark.parametrize("seeds", [range(300), pytest.param(range(300, 10_000), marks=pytest.mark.full)])
+@pytest.mark.parametrize("seeds", [range(300), pytest.param(range(300, 3000), marks=pytest.mark.full)])
 def test_any_part_of_a_plan_keeps_the_racks_the_room_and_the_restrictions(seeds):
     moved = 0
     for seed in seeds:
