@@ -13,7 +13,7 @@ secured, pki, odd_certificates, pkcs12_stores, jks_stores, identities
 issuer                  an OAuth issuer; `tests/ensemble/kdc.py` has a Kerberos realm
 cycles                  the reference cycles that an action leaves behind
 firewall, namespaces    dropped packets: outages, silent hosts and forgotten connections. Decorate the test with
-                        `@in_own_namespace`, which needs `unshare`, `ip` and `nft`
+                        `@in_own_namespace` and `@with_own_mounts`, which need `unshare`, `ip` and `nft`
 browser                 Chromium, and servers for pages
 waiting, ports, sizes   waits, reserved ports, and the size of the run
 fork_server             processes that start cheaply
