@@ -47,7 +47,7 @@ def time_check(home: pathlib.Path, acls: int, times: int) -> dict[str, float]:
 async def _add_acls(servers: str, count: int) -> None:
     """Returns when every broker has the last ACL."""
     with trio.fail_after(_WITHIN_S):
-        async with open_session(parse_servers([servers]), reporter=CollectedWarnings()) as session:
+        async with open_session(parse_servers(servers.split(",")), reporter=CollectedWarnings()) as session:
             for start in range(0, count, _PER_REQUEST):
                 creations = tuple(map(_acl, range(start, min(count, start + _PER_REQUEST))))
                 for result in (await session.write(CreateAclsRequest(creations=creations))).results:

@@ -121,3 +121,18 @@ def test_only_a_list_with_match_includes_the_acls_of_all_users(servers):
     assert principals(f"list --principal User:shop {match}") == {"User:shop", "User:*"}
     assert principals("list --principal User:shop") == {"User:shop"}
     assert principals(f"remove --dry-run --deny-principal User:shop --operation Write {match}") == set()
+
+
+@pytest.mark.slow
+def test_a_broker_without_an_authorizer_allows_all_but_forwarded_operations(tmp_path):
+    guarded = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
+    spec = ClusterSpec(controllers=1, brokers=1, controller_settings=guarded)
+    with dev_cluster(tmp_path / "cluster", spec) as ready:
+        _run(
+            "acls add --allow-principal User:a --operation Create --topic a", ready["bootstrap_controllers"]
+        ).checked()
+        line = "acls check --principal User:a --topic a --operation"
+
+        assert "no authorizer is configured" in _run(f"{line} Read", ready["bootstrap"]).checked().out
+        assert "ALLOW Create" in _run(f"{line} Create", ready["bootstrap"]).checked().out
+        assert "only by some nodes" in _run(f"{line} Alter", ready["bootstrap"]).checked(10).out

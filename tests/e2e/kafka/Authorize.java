@@ -16,7 +16,6 @@ import org.apache.kafka.common.resource.ResourcePattern;
 import org.apache.kafka.common.resource.ResourceType;
 import org.apache.kafka.common.security.auth.KafkaPrincipal;
 import org.apache.kafka.common.security.auth.SecurityProtocol;
-import org.apache.kafka.common.utils.SecurityUtils;
 import org.apache.kafka.metadata.authorizer.StandardAcl;
 import org.apache.kafka.metadata.authorizer.StandardAuthorizer;
 import org.apache.kafka.server.authorizer.Action;
@@ -55,8 +54,9 @@ public class Authorize {
                     AclPermissionType.fromCode(code(acl, "permission_type"))));
             }
             authorizer.completeInitialLoad();
+            var principal = question.get("principal").asText().split(":", 2);
             var context = new Context(
-                SecurityUtils.parseKafkaPrincipal(question.get("principal").asText()),
+                new KafkaPrincipal(principal[0], principal[1]),
                 InetAddress.ofLiteral(question.get("host").asText()));
             var resource = new ResourcePattern(
                 ResourceType.fromCode(code(question, "resource")), question.get("name").asText(), PatternType.LITERAL);
