@@ -146,6 +146,7 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
     stands.active = SimpleNamespace(
         refused_brokers={9: "why"},
         old_brokers=set(),
+        unregistered_brokers=set(),
         early_fencing=dict,
         delayed_shutdowns=lambda: {9: "waits"},
         sessions=SimpleNamespace(metadata_lags_ms=lambda: {9: 2_000}, loaded_offset=lambda id: 70),
