@@ -186,7 +186,7 @@ class MoveCommand:
         A plan that has been confirmed is only checked batch by batch, so that its throttle can always be changed.
         """
         capacity = await read_capacity(self.session, plan.moves, of_all_brokers=self.goal.evens_out_counts)
-        planner.warn_once(capacity.unknown_warnings(plan.moves))
+        planner.warn_once(capacity.unknown_warnings(plan.moves) + capacity.shared_volume_warnings(plan.moves))
         if self.goal.evens_out_counts:
             planner.warn_once(capacity.fuller_warnings(plan.moves))
         shortfalls = capacity.plan_shortfalls(plan.moves)

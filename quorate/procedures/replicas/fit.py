@@ -73,9 +73,16 @@ class Capacity:
 
     def plan_shortfalls(self, moves: Sequence[Move]) -> list[Shortfall]:
         """Returns the brokers that lack room at the end, even with the best use of their directories."""
-        growth = self._arriving(moves)
-        growth.subtract(self._leaving(moves, counts_cordoned=False))
-        return self._shortfalls(growth, in_fullest_directory=False)
+        return self._shortfalls(self._growth(moves), in_fullest_directory=False)
+
+    def shared_volume_warnings(self, moves: Sequence[Move]) -> list[str]:
+        """Warns of each broker on which the plan fits only if its empty directories are separate disks."""
+        return [
+            f"it is unknown whether the new replicas fit on broker {id}: its empty log directories report the "
+            "same space, so its fill counts them as one volume. The replicas fit if they are separate disks"
+            for id, needed in sorted(self._growth(moves).items())
+            if _total(self.brokers[id].rooms) < needed <= _total(self.brokers[id].possible_rooms)
+        ]
 
     def batch_shortfalls(self, moves: Sequence[Move]) -> list[Shortfall]:
         """Returns the brokers that may lack room while these moves run together.
@@ -130,13 +137,19 @@ class Capacity:
         for id in sorted(needed):
             if not (rooms := [max(0, room) for room in self.brokers[id].rooms]):
                 continue
-            room = min(rooms) if in_fullest_directory else sum(rooms)
+            room = min(rooms) if in_fullest_directory else _total(self.brokers[id].possible_rooms)
             if needed[id] > room:
                 is_one_of_many = in_fullest_directory and len(rooms) > 1
                 shortfalls.append(
                     Shortfall(broker=id, needed=needed[id], room=room, in_fullest_directory=is_one_of_many)
                 )
         return shortfalls
+
+    def _growth(self, moves: Sequence[Move]) -> Counter[int]:
+        """Returns the net bytes that the moves add to each broker's uncordoned directories."""
+        growth = self._arriving(moves)
+        growth.subtract(self._leaving(moves, counts_cordoned=False))
+        return growth
 
     def _arriving(self, moves: Iterable[Move]) -> Counter[int]:
         """Returns the known bytes that each broker has yet to copy."""
@@ -181,6 +194,10 @@ def batch_refusal(noun: str, shortfalls: Sequence[Shortfall]) -> NoRoom:
 
 def overflow_warnings(shortfalls: Iterable[Shortfall]) -> list[str]:
     return [f"a log directory may fill up and go offline: {shortfall.text}" for shortfall in shortfalls]
+
+
+def _total(rooms: Iterable[int]) -> int:
+    return sum(max(0, room) for room in rooms)
 
 
 def _reasons(shortfalls: Sequence[Shortfall]) -> str:

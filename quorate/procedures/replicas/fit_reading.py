@@ -71,5 +71,8 @@ def _storage(disks: Disks) -> Storage:
         directories=disks.directories,
         sizes=disks.sizes,
         cordoned_replicas={partition for path in cordoned for partition in disks.contents.get(path, ())},
+        empty_directories={
+            path for path, held in disks.contents.items() if not any(map(disks.sizes.get, held))
+        },
         why_unknown=disks.why_incomplete,
     )

@@ -27,6 +27,11 @@ class Space:
         return self.total - self.usable
 
     @property
+    def room(self) -> int:
+        """The bytes that a move may add. They are negative if the reserve is in use already."""
+        return self.usable - self.total * RESERVE_PERCENT // 100
+
+    @property
     def fill(self) -> float:
         """The used share, from 0 to 1."""
         return self.used / self.total
@@ -58,13 +63,25 @@ class Storage:
     """The size of each replica, including those that are still being copied."""
     cordoned_replicas: Collection[TopicPartition] = ()
     """The replicas in cordoned directories, whose removal makes no room for new ones."""
+    empty_directories: Collection[str] = ()
+    """The paths of the directories without messages, which report equal space on identical disks too."""
     why_unknown: str | None = None
 
     @property
     def rooms(self) -> list[int]:
         """The bytes that each volume for new replicas can take. The list is empty if that is unknown."""
         volumes = distinct_volumes(log_dir for log_dir in self.directories if log_dir.takes_replicas)
-        return [volume.usable - volume.total * RESERVE_PERCENT // 100 for volume in volumes or ()]
+        return [volume.room for volume in volumes or ()]
+
+    @property
+    def possible_rooms(self) -> list[int]:
+        """The rooms if each empty directory has a volume of its own, as on a new broker with several disks."""
+        if not self.rooms:
+            return []
+        usable = [log_dir for log_dir in self.directories if log_dir.takes_replicas]
+        empty = [log_dir for log_dir in usable if log_dir.path in self.empty_directories]
+        volumes = distinct_volumes(log_dir for log_dir in usable if log_dir not in empty) or []
+        return [volume.room for volume in (*volumes, *(log_dir.space for log_dir in empty)) if volume]
 
 
 def reported_space(total: int, usable: int) -> Space | None:
@@ -76,7 +93,7 @@ def distinct_volumes(directories: Iterable[LogDir]) -> list[Space] | None:
     """The volumes of the directories that are online, or None if the space of one is unknown.
 
     Directories on one volume each report all of it, and nothing identifies a volume. So equal readings count once.
-    That underestimates a broker with several identical, empty disks, which is the safe error.
+    That underestimates a broker with several identical, empty disks, so no plan is refused for it.
     """
     volumes: list[Space] = []
     for directory in directories:

@@ -205,11 +205,25 @@ async def test_a_directory_that_takes_no_replicas_neither_blocks_nor_helps(autoj
 
 
 async def test_two_directories_on_one_volume_count_once(autojump_clock, make):
-    cluster = make([[1]], with_room(400), with_room(400, path="/other"))
+    volumes = with_room(1_100, topics="a"), with_room(1_100, path="/other", topics="b")
+    cluster = make([[1], [2]], *volumes)
+    cluster.state.add_topic("b", [2])
     with pytest.raises(NoRoom, match="300 B more than fits"):
         await run(cluster, dry_run=True)
-    cluster.volumes[2] = [with_room(400), with_room(300, path="/other")]
+    cluster.volumes[2] = [volumes[0], with_room(1_000, path="/other", topics="b")]
     await run(cluster, dry_run=True)
+
+
+async def test_the_identical_empty_disks_of_a_new_broker_give_a_warning(autojump_clock, make):
+    cluster = make([[1], [1]], with_room(REPLICA_BYTES), with_room(REPLICA_BYTES, path="/other"))
+    await run(cluster, dry_run=True, batch_size=1)
+    (warning,) = disk_warnings(cluster)
+    assert warning.endswith("The replicas fit if they are separate disks")
+    with pytest.raises(NoRoom, match="next batch"):
+        await run(cluster)
+    cluster.volumes[2] = [with_room(REPLICA_BYTES - 1, path=path) for path in ("/first", "/second")]
+    with pytest.raises(NoRoom, match="2 B more than fits"):
+        await run(cluster, dry_run=True)
 
 
 class Swap(Rebalance):
