@@ -44,6 +44,15 @@ def can_match_a_client(host: str) -> bool:
     return host == WILDCARD or parse_host(host) is not None
 
 
+def java_spelling(host: str) -> str:
+    """Spells an address as Kafka up to 4.4 needs it in an ACL: `::1` is `0:0:0:0:0:0:0:1`. Other hosts are kept."""
+    text, percent, scope = host.partition("%")
+    address = parse_host(text)
+    if isinstance(address, IPv6Address):
+        return ":".join(group.lstrip("0") or "0" for group in address.exploded.split(":")) + percent + scope
+    return str(address) if isinstance(address, IPv4Address) and ":" in host else host
+
+
 def hosts_overlap(host: str, other: str) -> bool:
     """Whether some client can match both hosts."""
     if host == other or WILDCARD in (host, other):

@@ -9,7 +9,7 @@ import typer
 
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.acl_text import acl_document, acl_sentence, operation_name
-from quorate.admin.text.wording import plural
+from quorate.admin.text.wording import first_names, plural
 from quorate.cli.terminal.acl_options import (
     ResourceOptions,
     Target,
@@ -20,14 +20,17 @@ from quorate.cli.terminal.acl_options import (
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.cli.terminal.command_line import related
 from quorate.cli.terminal.make_command import OptionGroup
+from quorate.metadata.acls.hosts import java_spelling
 from quorate.metadata.acls.permissions import (
     SUPPORTED_OPERATIONS,
     WILDCARD,
     WILDCARD_PRINCIPAL,
     Operation,
+    Pattern,
     Resource,
 )
 from quorate.metadata.command_errors import Refused, Unhealthy, WrongUsage, option_value
+from quorate.metadata.topic_names import is_topic_name
 lazy from quorate.procedures.access.reading import read_check
 lazy from quorate.procedures.access.verdicts import AccessCheck, Answer, Cause, Reason, Right, Verdict
 
@@ -89,8 +92,7 @@ async def check_acls(
         address = None if host is None else str(ipaddress.ip_address(parsing.trim(host)))
     rights = _rights(resources, operations)
     session.printer.warn(value_warnings.for_principal("--principal", principal))
-    for right in rights:
-        session.printer.warn(value_warnings.for_operation(right.resource, right.operation))
+    session.printer.warn(dict.fromkeys(_mistakes(rights)))
     check = await read_check(session, principal, address, rights)
     answers = [check.answer(right) for right in rights]
     _show(session, check, answers)
@@ -113,12 +115,24 @@ def _rights(resources: ResourceOptions, operations: _Operations) -> list[Right]:
         if target.name == WILDCARD:
             option = value_warnings.resource_option(target.type)
             raise WrongUsage(f"Invalid {option}.", why="a check is for single resources", remedy=remedy)
+        if target.type is Resource.TOPIC and not is_topic_name(target.name):
+            why = f"no topic can have the name {target.name!a}"
+            raise WrongUsage("Invalid --topic.", why=why, remedy=remedy)
     rights = (
         Right(operation, target.type, target.name)
         for target, named in resource_operations(targets, operations)
         for operation in (SUPPORTED_OPERATIONS[target.type] if named is Operation.ALL else (named,))
     )
     return list(dict.fromkeys(rights))
+
+
+def _mistakes(rights: Sequence[Right]) -> Iterator[str]:
+    for operation, resource, name in rights:
+        yield from value_warnings.for_operation(resource, operation)
+        if WILDCARD in name:  # `acls add` advises a prefix here, which a check does not take
+            yield f"{name!a} is checked as one name, not as a pattern"
+        else:
+            yield from value_warnings.for_resource(resource, name, Pattern.LITERAL)
 
 
 def _show(session: CommandSession, check: AccessCheck, answers: Sequence[Answer]) -> None:
@@ -162,7 +176,8 @@ def _add_commands(check: AccessCheck, missing: Sequence[Answer]) -> Iterator[str
     for answer in missing:
         operation, resource, name = answer.right
         operations.setdefault(Target(resource, name), []).append(operation_name(operation))
-    grantee = ["--allow-principal", check.principal, *(["--allow-host", check.host] if check.host else [])]
+    host = ["--allow-host", java_spelling(check.host)] if check.host else []
+    grantee = ["--allow-principal", check.principal, *host]
     for target, names in operations.items():
         is_cluster = target.type is Resource.CLUSTER
         named = ["--cluster"] if is_cluster else [value_warnings.resource_option(target.type), target.name]
@@ -170,6 +185,12 @@ def _add_commands(check: AccessCheck, missing: Sequence[Answer]) -> Iterator[str
 
 
 def _warnings(check: AccessCheck, missing: Sequence[Answer]) -> Iterator[str]:
+    own = (acl for acl in check.acls if acl.principal in (check.principal, WILDCARD_PRINCIPAL))
+    if hosts := sorted({acl.host for acl in own if acl.host != java_spelling(acl.host)}):
+        yield (
+            f"the verdicts count the ACLs for the host {first_names(hosts)}, but Kafka's nodes up to 4.4 ignore "
+            f"them. Add them again in Java's spelling, such as {java_spelling(hosts[0])}"
+        )
     for answer in missing:
         if check.nodes.may_be_open and answer.by_acls.cause is Cause.DEFAULT:
             yield (

@@ -3,11 +3,10 @@ differently from Kafka controllers.
 """
 
 from collections.abc import Iterable, Iterator
-from ipaddress import IPv4Address, IPv6Address
 
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.controller.wording import listed, one_line
-from quorate.metadata.acls.hosts import parse_host
+from quorate.metadata.acls.hosts import java_spelling
 from quorate.metadata.image.image import MetadataImage
 from quorate.network.security.salted import is_scram_user
 
@@ -34,11 +33,7 @@ def spelling_findings(image: MetadataImage) -> Iterator[Incompatibility]:
 
 
 def _matches_only_in_quorate(host: str) -> bool:
-    address = parse_host(host.partition("%")[0])
-    if isinstance(address, IPv6Address):
-        in_java = ":".join(group.lstrip("0") or "0" for group in address.exploded.split(":"))
-        return host.partition("%")[0] != in_java
-    return isinstance(address, IPv4Address) and ":" in host
+    return host != java_spelling(host)
 
 
 def _listed(names: Iterable[str]) -> str:

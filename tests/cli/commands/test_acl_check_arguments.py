@@ -1,0 +1,70 @@
+"""How `acls check` reads the names that it is given, and spells a host in the `acls add` that it prints."""
+
+import shlex
+
+import pytest
+
+from quorate.cli.commands import acl_check
+from quorate.cli.terminal.acl_options import ResourceOptions
+from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
+from quorate.metadata.command_errors import WrongUsage
+from quorate.procedures.access.verdicts import AccessCheck, Nodes, Right
+
+
+def _rights(**resources):
+    return acl_check._rights(ResourceOptions(**resources), acl_check._Operations(operation=["Describe"]))
+
+
+@pytest.mark.parametrize("name", ["shop.*", "shop orders", "'orders'"])
+def test_a_name_that_no_topic_can_have_gets_no_verdict(name):
+    with pytest.raises(WrongUsage, match="no topic can have the name"):
+        _rights(topic=[name])
+
+
+def test_ordinary_names_get_no_warning():
+    rights = _rights(topic=["shop.a,shop.b"], group=["billing"], cluster=True)
+
+    assert len(rights) == 4
+    assert list(acl_check._mistakes(rights)) == []
+
+
+@pytest.mark.parametrize(
+    ("resources", "text"),
+    [
+        ({"group": ["billing*"]}, "not as a pattern"),
+        ({"group": ["a,b"]}, "is read as one name"),
+        ({"user_principal": ["bob"]}, "the type is missing"),
+    ],
+)
+def test_a_name_that_seems_mistaken_gets_a_warning(resources, text):
+    assert text in " ".join(acl_check._mistakes(_rights(**resources)))
+
+
+@pytest.mark.parametrize(
+    ("host", "printed"),
+    [("10.0.0.1", "10.0.0.1"), ("2001:db8::a", "2001:db8:0:0:0:0:0:a"), ("::ffff:10.0.0.1", "10.0.0.1")],
+)
+def test_the_missing_acl_has_the_host_as_kafkas_brokers_spell_it(host, printed):
+    check = AccessCheck("User:bob", host, [], Nodes({}, {}))
+
+    (command,) = acl_check._add_commands(check, [check.answer(Right(Operation.READ, Resource.TOPIC, "a"))])
+
+    words = shlex.split(command)
+    assert words[words.index("--allow-host") + 1] == printed
+
+
+@pytest.mark.parametrize(
+    ("host", "count"), [("::1", 1), ("0:0:0:0:0:0:0:1", 0), ("2001:db8::/32", 0), ("*", 0)]
+)
+def test_an_acl_that_kafka_ignores_for_its_spelling_gets_a_warning(host, count):
+    acl = Acl(
+        resource_type=Resource.TOPIC,
+        resource_name="a",
+        pattern_type=Pattern.LITERAL,
+        principal="User:*",
+        host=host,
+        operation=Operation.READ,
+        permission_type=Permission.DENY,
+    )
+
+    assert len(list(acl_check._warnings(AccessCheck("User:bob", None, [acl], Nodes({}, {})), []))) == count
