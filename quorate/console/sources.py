@@ -42,7 +42,7 @@ from quorate.history.stored_log import StoredLog
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.explained import ExplainedError
-from quorate.metadata.ids import LOG_START
+from quorate.metadata.ids import LOG_START, NodeId
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
@@ -307,7 +307,7 @@ class LiveSource(HistorySource):
         self._disks = disk_view.DiskView(session)
 
     async def disks(self, broker: int) -> Document | None:
-        registered = self.history.ends().steps[-1].state.image.cluster.brokers.get(broker)
+        registered = self.history.ends().steps[-1].state.image.cluster.brokers.get(NodeId(broker))
         if registered is None or registered.is_lightweight:
             return None
         probe = self._probes.get(broker)

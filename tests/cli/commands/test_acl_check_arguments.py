@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from quorate.cli.commands import acl_check
+from quorate.cli.commands.acls import check as command
 from quorate.cli.terminal.acl_options import ResourceOptions
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.command_errors import WrongUsage
@@ -12,7 +12,7 @@ from quorate.procedures.access.verdicts import AccessCheck, Nodes, Right
 
 
 def _rights(**resources):
-    return acl_check._rights(ResourceOptions(**resources), acl_check._Operations(operation=["Describe"]))
+    return command._rights(ResourceOptions(**resources), command._Operations(operation=["Describe"]))
 
 
 @pytest.mark.parametrize("name", ["shop.*", "shop orders", "'orders'"])
@@ -25,7 +25,7 @@ def test_ordinary_names_get_no_warning():
     rights = _rights(topic=["shop.a,shop.b"], group=["billing"], cluster=True)
 
     assert len(rights) == 4
-    assert list(acl_check._mistakes(rights)) == []
+    assert list(command._mistakes(rights)) == []
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,7 @@ def test_ordinary_names_get_no_warning():
     ],
 )
 def test_a_name_that_seems_mistaken_gets_a_warning(resources, text):
-    assert text in " ".join(acl_check._mistakes(_rights(**resources)))
+    assert text in " ".join(command._mistakes(_rights(**resources)))
 
 
 @pytest.mark.parametrize(
@@ -47,9 +47,9 @@ def test_a_name_that_seems_mistaken_gets_a_warning(resources, text):
 def test_the_missing_acl_has_the_host_as_kafkas_brokers_spell_it(host, printed):
     check = AccessCheck("User:bob", host, [], Nodes({}, {}))
 
-    (command,) = acl_check._add_commands(check, [check.answer(Right(Operation.READ, Resource.TOPIC, "a"))])
+    (addition,) = command._add_commands(check, [check.answer(Right(Operation.READ, Resource.TOPIC, "a"))])
 
-    words = shlex.split(command)
+    words = shlex.split(addition)
     assert words[words.index("--allow-host") + 1] == printed
 
 
@@ -67,4 +67,4 @@ def test_an_acl_that_kafka_ignores_for_its_spelling_gets_a_warning(host, count):
         permission_type=Permission.DENY,
     )
 
-    assert len(list(acl_check._warnings(AccessCheck("User:bob", None, [acl], Nodes({}, {})), []))) == count
+    assert len(list(command._warnings(AccessCheck("User:bob", None, [acl], Nodes({}, {})), []))) == count

@@ -170,7 +170,7 @@ def test_add_refuses_a_name_that_no_topic_can_have(ask, names):
 def test_a_stored_list_of_topics_is_listed_and_removed_literally(ask, settled, topic, monkeypatch):
     both, rights = f"{topic}-a,{topic}-b", f"--deny-principal User:{topic}"
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("quorate.cli.commands.acls._new_targets", lambda target, _: [target])
+        earlier_release.setattr("quorate.cli.commands.acls.group._new_targets", lambda target, _: [target])
         assert ask(f"acls add --topic {both} {rights} --as-typed")[0] == 0
     assert ask(f"acls add --topic {both} {rights}")[0] == 0
     settled(f"acls list --principal User:{topic}", lambda document: len(document["acls"]) == 3)
@@ -209,7 +209,7 @@ def test_remove_fails_while_a_stored_spelling_hides_a_grant(
         f"acls list --principal User:{topic}",
     )
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("quorate.cli.commands.acls._new_targets", lambda target, _: [target])
+        earlier_release.setattr("quorate.cli.commands.acls.group._new_targets", lambda target, _: [target])
         assert ask("acls add --as-typed", *options)[0] == 0
     granted = _names(ask("acls add", *options)[1])
     settled(listing, lambda document: _names(document) == sorted([stored, *granted]))

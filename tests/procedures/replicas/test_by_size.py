@@ -41,7 +41,7 @@ def cluster(tmp_path, monkeypatch):
 async def rebalance(cluster, *, dry_run=False, **options):
     cluster.catch_up()
     options = MoveOptions(state_file=cluster.state_file, batch_size=1, **options)
-    await rebalance_topics(cluster, None, options, by=Measure.size, dry_run=dry_run, yes=True)
+    await rebalance_topics(cluster, None, options, by=Measure.SIZE, dry_run=dry_run, yes=True)
     return cluster.shown[-1]
 
 

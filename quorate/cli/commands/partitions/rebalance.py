@@ -16,8 +16,8 @@ from quorate.procedures.replicas.goals import Rebalance, RebalanceBySize
 
 
 class Measure(enum.StrEnum):
-    count = "count"
-    size = "size"
+    COUNT = "count"
+    SIZE = "size"
 
 
 _ByOption = Annotated[
@@ -30,7 +30,7 @@ async def rebalance(
     session: CommandSession,
     *,
     topic: TopicsOption = None,
-    by: _ByOption = Measure.count,
+    by: _ByOption = Measure.COUNT,
     options: MoveOptions,
     dry_run: PlanOnly = False,
     yes: YesOption = False,
@@ -45,13 +45,13 @@ async def rebalance_topics(
     topics: frozenset[str] | None,
     options: MoveOptions,
     *,
-    by: Measure = Measure.count,
+    by: Measure = Measure.COUNT,
     dry_run: bool,
     yes: bool,
 ) -> None:
     command = MoveCommand(
         session=session,
-        goal=RebalanceBySize(topics) if by is Measure.size else Rebalance(topics),
+        goal=RebalanceBySize(topics) if by is Measure.SIZE else Rebalance(topics),
         options=options,
         default_file="rebalance-state.json",
         subject={},

@@ -1,4 +1,4 @@
-"""`quorate acls`: list, add and remove ACLs; the options are those of kafka-acls."""
+"""`quorate acls list`, `add` and `remove`; the options are those of kafka-acls."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -17,7 +17,7 @@ from quorate.admin.text.acl_text import acl_document, acl_sentence
 from quorate.admin.text.changes import Changed, after_write, change_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import first_names, plural
-from quorate.cli.commands.acl_check import check_acls
+from quorate.cli.commands.acls.check import check_acls
 from quorate.cli.terminal.acl_options import (
     ResourceOptions,
     Target,
