@@ -183,6 +183,15 @@ class AccessCheck:
         rulings = [Ruling(reason, *ids) for reason, ids in groups.items()]
         return Answer(right=right, rulings=rulings, by_acls=closed)
 
+    def depends_on_cluster(self, right: Right) -> bool:
+        """Tells whether, for some host, only an alternative on the cluster allows the right."""
+        return any(
+            self._from_host(caller, right, if_no_acl=if_no_acl).verdict
+            is not self._decide(caller, right, if_no_acl=if_no_acl).verdict
+            for caller in self._callers
+            for if_no_acl in {False, self.nodes.may_be_open}
+        )
+
     def _at_node(self, settings: Settings, closed: Reason, opened: Reason) -> Reason:
         if settings.authorizer is None:
             return Reason(Verdict.UNKNOWN, Cause.UNREAD_SETTINGS, "the settings could not be read")

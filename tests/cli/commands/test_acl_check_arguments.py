@@ -8,7 +8,8 @@ from quorate.cli.commands.acls import check as command
 from quorate.cli.terminal.acl_options import ResourceOptions
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.command_errors import WrongUsage
-from quorate.procedures.access.verdicts import AccessCheck, Nodes, Right
+from quorate.procedures.access.verdicts import AccessCheck, Nodes, Right, Settings
+from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 
 
 def _rights(**resources):
@@ -68,3 +69,24 @@ def test_an_acl_that_kafka_ignores_for_its_spelling_gets_a_warning(host, count):
     )
 
     assert len(list(command._warnings(AccessCheck("User:bob", None, [acl], Nodes({}, {})), []))) == count
+
+
+@pytest.mark.parametrize(
+    ("resource", "name", "count"), [(Resource.CLUSTER, "kafka-cluster", 1), (Resource.TOPIC, "a", 0)]
+)
+def test_delete_on_the_cluster_gets_a_warning_about_a_topics_records(resource, name, count):
+    acl = Acl(
+        resource_type=resource,
+        resource_name=name,
+        pattern_type=Pattern.LITERAL,
+        principal="User:bob",
+        host="*",
+        operation=Operation.DELETE,
+        permission_type=Permission.ALLOW,
+    )
+    nodes = Nodes({1: Settings(authorizer=STANDARD_AUTHORIZER, allow_if_no_acl=False)}, {})
+    check = AccessCheck("User:bob", None, [acl], nodes)
+    answer = check.answer(Right(Operation.DELETE, Resource.TOPIC, "a"))
+
+    assert answer.verdict == "allowed"
+    assert len(list(command._deletion_warnings(check, [answer]))) == count

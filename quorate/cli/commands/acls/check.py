@@ -145,7 +145,7 @@ def _show(session: CommandSession, check: AccessCheck, answers: Sequence[Answer]
     missing = [answer for answer in denied if answer.by_acls.cause is not Cause.ACL]
     history = list(dict.fromkeys(_history_command(check, answer) for answer in denied))
     additions = list(_add_commands(check, missing))
-    warnings = list(dict.fromkeys(_warnings(check, missing)))
+    warnings = list(dict.fromkeys([*_warnings(check, missing), *_deletion_warnings(check, answers)]))
     lines = [line for answer in answers for line in _lines(answer)]
     for title, commands in (("To find the change:", history), ("To add the missing ACLs:", additions)):
         lines += [f"\n{title}", *(f"  {command}" for command in commands)] if commands else []
@@ -182,6 +182,16 @@ def _add_commands(check: AccessCheck, missing: Sequence[Answer]) -> Iterator[str
         is_cluster = target.type is Resource.CLUSTER
         named = ["--cluster"] if is_cluster else [value_warnings.resource_option(target.type), target.name]
         yield related("acls", "add", *grantee, "--operation", ",".join(names), *named)
+
+
+def _deletion_warnings(check: AccessCheck, answers: Sequence[Answer]) -> Iterator[str]:
+    """Kafka accepts Delete on the cluster for DeleteTopics, but not for DeleteRecords."""
+    for right in (answer.right for answer in answers if answer.verdict is Verdict.ALLOWED):
+        if right.operation is Operation.DELETE and check.depends_on_cluster(right):
+            yield (
+                f"Delete on the cluster allows the deletion of {_resource_text(right)}, but not of its records. "
+                "Unless the principal is a super user, that needs Delete on the topic"
+            )
 
 
 def _warnings(check: AccessCheck, missing: Sequence[Answer]) -> Iterator[str]:
