@@ -24,7 +24,7 @@ DESTROYS = named("""
 DESTROYS_NOTHING = {
     "it only reads": """
         profiles list|describe;
-        storage info|inspect|random-uuid|version-mapping|feature-dependencies; topics list|describe;
+        storage info|inspect|random-uuid|version-mapping|feature-dependencies; topics list|describe|sizes;
         quorum status|check-recovery|describe|watch; brokers list|describe; partitions reassign generate|list;
         configs describe; acls list|check; quotas list|describe; users list|describe; tokens describe;
         features describe;

@@ -94,6 +94,7 @@ FAILS: Final = {
     f"partitions reassign verify {_PLAN} absent-topic.json": "absent-0",
     "partitions rebalance --topic absent": _NO_TOPIC,
     "partitions rebalance --to 101,999": _NO_BROKER,
+    "partitions rebalance --by absent": "--by",
     "partitions rebalance --by size --topic absent": _NO_TOPIC,
     "partitions rebalance --by size --to 101,999": _NO_BROKER,
     "profiles delete absent": "no profile named absent",
