@@ -26,6 +26,7 @@ from tests.rigs.commands import call_main
 ONLY_PARSED = re.compile(
     r"quorate (demo|dev|lab|controller|broker|kafka|console|migrate|zookeeper|quorum check-controller"
     r"|storage (?!info|random-uuid|version-mapping|feature-dependencies)\S+|log tail --follow"
+    r"|partitions rebalance --by size"
     r"|quorum check-recovery --wait|cluster ok-to-stop --rack|brokers unregister --id 104$)( |$)"
 )
 """These serve until they are stopped, or need Kafka, ZooKeeper, racks, a recovery or a stopped node."""

@@ -21,6 +21,7 @@ _ACL = "--allow-principal User:a --topic t --operation Read"
 _PLAN = "--reassignment-json-file plan.json"
 ARGUMENTS = {
     "acls add": _ACL,
+    "acls check": "--principal User:a --topic t --operation Read",
     "acls remove": f"{_ACL} --yes",
     "brokers demote": "--id 1",
     "brokers describe": "--id 1",
@@ -145,7 +146,20 @@ def kafka(tmp_path_factory):
         yield ready["bootstrap_controllers"], security.client_settings
 
 
-@pytest.mark.parametrize("name", OF_KAFKA)
+def test_a_report_that_cannot_log_in_exits_with_1_and_gives_the_reason_for_its_parts(run, kafka):
+    address, accepted = kafka
+    mistake, _, reason = KAFKA_MISTAKES[0]
+    target = ["--bootstrap", address, "--command-config", written(accepted | mistake)]
+
+    ran = run("cluster", "report", "report.zip", *target, "--output=json")
+
+    assert ran.code == 1, ran.err
+    report = json.loads(ran.out)
+    assert not report["complete"]
+    assert reason in str(report["parts"])
+
+
+@pytest.mark.parametrize("name", [name for name in OF_KAFKA if name != "cluster report"])
 def test_a_command_that_cannot_log_in_to_a_cluster_exits_with_1(run, kafka, name):
     address, accepted = kafka
     for mistake, _, reason in KAFKA_MISTAKES:
