@@ -472,7 +472,7 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     preview(page, "Delete topic")
     page.get_by_label("to confirm").fill("orders")
     apply(page, "Deleted topic orders")
-    expect(content).to_contain_text("This topic does not exist")
+    expect(content).to_contain_text("This topic was deleted")
 
 
 @pytest.mark.parametrize(
