@@ -19,6 +19,7 @@
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
     zookeeper    Apache ZooKeeper's own tests on our members
     kubernetes   the Helm chart on a real control plane (root; its --help names the programs)
+    machine      power cuts, systemd and a container engine, in a virtual machine (root; its --help names the programs)
 
 A failure does not stop the later steps. The exit code is the highest one.
 """
@@ -87,6 +88,7 @@ def matrix(
     *,
     with_zookeeper_suite: bool = True,
     with_kubernetes: bool = True,
+    with_machine: bool = True,
 ) -> tuple[Run, ...]:
     """The commands, in order."""
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -106,7 +108,7 @@ def matrix(
     suites = (sys.executable, "-m", "tests.e2e.kafka_suites")
     zookeeper_suite = Run((sys.executable, "-m", "tests.e2e.zookeeper_suite", "--tries", "3"))
     return (
-        Run((sys.executable, "-m", "pytest", *pytest_options), everything),
+        Run((sys.executable, "-m", "pytest", "--ignore=tests/machine", *pytest_options), everything),
         Run((*simulator, "--count", str(seeds))),
         *[Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", kind)) for kind in _SIMULATOR_KINDS],
         Run((*model, "--count", str(max(1, seeds // 2)))),
@@ -129,6 +131,7 @@ def matrix(
         ],
         *([zookeeper_suite] if with_zookeeper_suite else []),
         *([Run((sys.executable, "-m", "tests.deploy.kubernetes"))] if with_kubernetes else []),
+        *([Run((sys.executable, "-m", "tests.machine"))] if with_machine else []),
     )
 
 
@@ -178,6 +181,7 @@ def _parser() -> argparse.ArgumentParser:
         "--no-zookeeper-suite", action="store_true", help="leave out Apache ZooKeeper's own tests"
     )
     parser.add_argument("--no-kubernetes", action="store_true", help="leave out the Kubernetes suite")
+    parser.add_argument("--no-machine", action="store_true", help="leave out the virtual machine")
     parser.add_argument(
         "--shard", type=shard, default="1/1", metavar="NUMBER/COUNT", help="run only a part of the steps"
     )
@@ -200,6 +204,7 @@ def main(words: Sequence[str] | None = None) -> int:
         () if arguments.no_kafka_suites else KAFKA_PARTS,
         with_zookeeper_suite=not arguments.no_zookeeper_suite,
         with_kubernetes=not arguments.no_kubernetes,
+        with_machine=not arguments.no_machine,
     )[arguments.shard]
     codes = []
     for run in runs:

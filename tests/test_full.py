@@ -8,7 +8,7 @@ import pytest
 from tests import full
 
 ONLY_TWO_STEPS = ("--fuzz-seconds", "0", "--fault-minutes", "0", "--clusters", "0")
-ONLY_TWO_STEPS += ("--no-kafka-suites", "--no-zookeeper-suite", "--no-kubernetes")
+ONLY_TWO_STEPS += ("--no-kafka-suites", "--no-zookeeper-suite", "--no-kubernetes", "--no-machine")
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
@@ -33,9 +33,9 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     contest, on_apache, one_of_ours, two_of_ours, swaps, *later = with_kafka
     brokers, old_brokers, moves, operator, operator_with_kafka, sweep, own_sweep, *later = later
     differential, old_differential, lockstep, *later = later
-    offline, disasters, *suites, zookeeper, kubernetes = later
+    offline, disasters, *suites, zookeeper, kubernetes, machine = later
 
-    assert tests.words == (sys.executable, "-m", "pytest")
+    assert tests.words == (sys.executable, "-m", "pytest", "--ignore=tests/machine")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
     assert mixed.words[2:] == ("tests.sim", "--seed", "3", "--count", "400", "--kind", "mixed")
     assert drift.words == (*mixed.words[:-1], "drift")
@@ -71,6 +71,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     ]
     assert zookeeper.words[2:] == ("tests.e2e.zookeeper_suite", "--tries", "3")
     assert kubernetes.words[2:] == ("tests.deploy.kubernetes",)
+    assert machine.words[2:] == ("tests.machine",)
 
 
 @pytest.mark.full
