@@ -17,6 +17,7 @@ from typing import Any, Final, TextIO
 import structlog
 
 from quorate.metadata.printable import printable, printable_lines
+from quorate.metadata.system import for_journal
 from quorate.server.config.node import NodeConfig
 from quorate.server.log_levels import LOG_LEVELS, ROOT
 from quorate.server.log_sink import LINE_BYTES, LogSink
@@ -66,6 +67,7 @@ def configure_process_logs(form: LogFormat, level: str = "info", stream: TextIO 
         stamp,
         structlog.processors.format_exc_info,
         _bounded(render),
+        lambda _logger, method, text: for_journal(text, method, stream),
     ]
     structlog.configure(
         processors=processors,

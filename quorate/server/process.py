@@ -20,6 +20,7 @@ from typing import Final
 from quorate.metadata import system
 from quorate.server.log_sink import LogSink
 
+RESUMED: Final = "the process was resumed"
 _STOP: Final = frozenset({signal.SIGINT, signal.SIGTERM})
 _DISCARDED: Final = frozenset({signal.SIGPIPE, signal.SIGXFSZ, signal.SIGTTIN, signal.SIGTTOU})
 """Ignored signals that a read or a write causes. The call then fails or succeeds, and the process keeps running."""
@@ -68,7 +69,7 @@ class _Signals:
             elif number == signal.SIGQUIT:
                 self._report_stacks()
             elif number == signal.SIGCONT:
-                self.report("the process was resumed", signal=name)
+                self.report(RESUMED, signal=name)
             else:
                 self.report("signal ignored; SIGTERM stops this process", signal=name)
 

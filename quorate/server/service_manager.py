@@ -89,15 +89,14 @@ def notify_started() -> None:
 
 
 def configuration_exit_code(failure: ExplainedError) -> int | None:
-    """Returns the exit code that the unit has asked for, if a bad configuration has stopped the start.
+    """Returns the exit code that the unit has asked for, if a bad configuration or command line has stopped the start.
 
     The usual code is 1, as after a crash, so systemd could not tell the two apart. A busy port or a locked directory
     does not count, because it may be free at the next attempt.
     """
     is_wrong_directory = isinstance(failure, NotFormatted | ForeignDirectory | IdentityMismatch)
-    if _PROCESS.has_started or not (
-        failure.kind is ErrorKind.SETTINGS or is_wrong_directory or _is_bad_path(failure)
-    ):
+    is_wrong_input = failure.kind in (ErrorKind.SETTINGS, ErrorKind.USAGE)
+    if _PROCESS.has_started or not (is_wrong_input or is_wrong_directory or _is_bad_path(failure)):
         return None
     return {str(code): code for code in range(1, 256)}.get(os.environ.get(EXIT_CODE_VARIABLE, ""))
 

@@ -257,9 +257,10 @@ def test_the_backup_units_command_writes_the_metrics_that_the_alerts_read(
     folder.mkdir(parents=True)
     data = tmp_path / "quorate" / ("elsewhere" if has_options else "controller")
     Disk(data)
-    options = f"--fallback-directory={data} --keep=3" if has_options else ""
+    if has_options:
+        variables["OPTIONS"] = f"--fallback-directory={data} --keep=3"
 
-    assert main(string.Template(keys["ExecStart"]).substitute(variables, OPTIONS=options).split()[1:]) == 0
+    assert main(string.Template(keys["ExecStart"]).substitute(variables).split()[1:]) == 0
 
     written = re.findall(
         r'^(\w+)\{backup="quorate"\} \d+$', (folder / "quorate.prom").read_text(), re.MULTILINE

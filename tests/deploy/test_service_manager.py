@@ -1,5 +1,6 @@
-"""Nodes keep their side of the systemd unit: the start notification, and the exit code of a bad configuration."""
+"""Nodes keep their side of the systemd unit: its user, the start notification, the journal and the exit codes."""
 
+import contextlib
 import errno
 import os
 import random
@@ -11,13 +12,18 @@ import tempfile
 from pathlib import Path
 
 import pytest
+import structlog
 
 from quorate.cli.entry import main
+from quorate.cli.terminal.output import warn
 from quorate.metadata.files import failing_storage
+from quorate.metadata.ownership import Owner
 from quorate.network.ports import HeldPorts
 from quorate.raft.core.log_interface import StorageFailed
 from quorate.raft.log.errors import DirectoryLocked, NotFormatted
+from quorate.server.logs import LogFormat, configure_process_logs
 from quorate.server.service_manager import configuration_exit_code
+from tests import ROOT
 from tests.deploy.files import UNIT
 
 KEYS = dict(re.findall(r"^(\w+)=(.*)", UNIT, re.MULTILINE))
@@ -40,6 +46,83 @@ def test_a_bad_configuration_has_its_own_exit_code_only_in_the_unit(role, tmp_pa
     monkeypatch.setenv(*KEYS["Environment"].split("="))
 
     assert main(args) == NO_RESTART
+
+
+@pytest.mark.parametrize("role", ["controller", "broker", "zookeeper"])
+def test_an_unreadable_configuration_is_explained_and_not_restarted(
+    role, tmp_path, monkeypatch, capsys
+) -> None:
+    config, access, open_path = tmp_path / "node.cfg", os.access, Path.open
+    config.touch()
+
+    def open_unless_config(path: Path, *args, **options):
+        if path == config:
+            raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
+        return open_path(path, *args, **options)
+
+    # A file's mode does not stop root, who may run this test.
+    monkeypatch.setattr(os, "access", lambda path, mode: str(path) != str(config) and access(path, mode))
+    monkeypatch.setattr(Path, "open", open_unless_config)
+    monkeypatch.setenv(*KEYS["Environment"].split("="))
+
+    assert main([role, "start", str(config)]) == NO_RESTART
+    assert "Permission denied" in capsys.readouterr().err
+
+
+def test_a_mistyped_command_line_of_a_node_is_not_restarted(monkeypatch) -> None:
+    args = ["controller", "start", "--no-such-option"]
+    assert main(args) == 2
+
+    monkeypatch.setenv(*KEYS["Environment"].split("="))
+
+    assert main(args) == NO_RESTART
+
+
+@pytest.mark.parametrize("is_journal", [True, False])
+def test_only_the_journal_gets_the_priorities_of_warnings_and_errors(
+    is_journal, tmp_path, monkeypatch
+) -> None:
+    output, before = tmp_path / "stderr", structlog.get_config()
+    with output.open("w") as stream, contextlib.redirect_stderr(stream):
+        # A child process inherits the variable even if its stderr leads elsewhere.
+        journal = (output if is_journal else tmp_path).stat()
+        monkeypatch.setenv("JOURNAL_STREAM", f"{journal.st_dev}:{journal.st_ino}")
+        try:
+            configure_process_logs(LogFormat.CONSOLE)
+            for level in ("info", "warning", "error"):
+                getattr(structlog.get_logger("test"), level)("it happened")
+        finally:
+            structlog.configure(**before)
+        warn(["take care"])
+        main(["controller", "start", str(tmp_path / "missing.toml")])
+
+    priorities = re.findall(r"^(?:<(\d)>)?.", output.read_text(), re.MULTILINE)
+    assert len(priorities) > 5, "the failure has several lines"
+    assert priorities[:4] == (["", "4", "3", "4"] if is_journal else [""] * 4)
+    assert set(priorities[4:]) == {"3" if is_journal else ""}
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change a file's owner")
+@pytest.mark.parametrize("has_run", [True, False])
+def test_the_installation_takes_roots_files_and_leaves_kafkas(has_run, tmp_path) -> None:
+    kafka, service = 54321, 54322
+    owners = {"etc/quorate/ca.pem": (0, 0), "etc/quorate/controller.toml": (kafka, kafka)}
+    owners["etc/quorate/shared-key.pem"] = (0, kafka)
+    if has_run:
+        owners["var/lib/quorate/controller/lock"] = (0, 0)
+    for name, owner in owners.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+        os.chown(tmp_path / name, *owner)
+    lines = re.findall(
+        r"^ +((?:mkdir|chown) .*/quorate)$", (ROOT / "docs/deploy.md").read_text(), re.MULTILINE
+    )
+    script = "\n".join(lines).replace("quorate:", f"{service}:{service}").replace(" /", f" {tmp_path}/")
+
+    subprocess.run(["sh", "-ec", script], check=True)
+
+    for name, owner in owners.items():
+        assert Owner.of(tmp_path / name) == ((service, service) if owner == (0, 0) else owner)
 
 
 @pytest.mark.parametrize(("error", "code"), [(NotFormatted, NO_RESTART), (DirectoryLocked, None)])

@@ -131,6 +131,18 @@ def test_rotate_falls_back_to_a_standby_while_the_quorum_is_down(run, standby, t
 
     assert ran.code == 0, ran.err
     assert read_backup(next(tmp_path.glob("*.backup"))).may_have_uncommitted
+    assert "no leader responds" in ran.err
+    assert "quorum port" not in ran.err
+    assert "snapshot save" not in ran.err
+
+
+def test_a_backup_without_a_fallback_names_the_ways_out(run, tmp_path):
+    nobody = ("--bootstrap", f"127.0.0.1:{free_port()}", "--timeout", "0.2")
+
+    ran = run("snapshot", "rotate", str(tmp_path), "--keep", "1", *nobody)
+
+    assert "quorum port" in ran.err
+    assert "snapshot save --directory" in ran.err
 
 
 def test_recover_continues_from_a_standby_and_does_not_claim_to_have_every_write(run, standby, tmp_path):

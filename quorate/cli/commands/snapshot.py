@@ -2,7 +2,7 @@
 
 import pathlib
 from collections.abc import Callable
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import trio
 import typer
@@ -28,6 +28,8 @@ from quorate.procedures.backups.directory_check import check_directory
 from quorate.procedures.backups.rotation import OldBackups, Rotated, Rotation
 from quorate.procedures.backups.source import ReadState, read_directory, read_from_leader
 from quorate.procedures.backups.tree_backup import TreeBackup, replay_tree_backup
+
+_QUORUM_PORT: Final = "for a ZooKeeper ensemble, --bootstrap needs a quorum port, not the client port"
 
 app = command_group("Back up cluster metadata and verify backups.")
 
@@ -166,19 +168,23 @@ def _rotation_warnings(cleanup: Rotated) -> list[str]:
     return warnings
 
 
-def _read_cluster(printer: Printer, common: dict[str, Any]) -> ReadState:
+def _read_leader(printer: Printer, common: dict[str, Any]) -> ReadState:
     async def read() -> ReadState:
         async with command_session(printer, common) as session:
             return await read_from_leader(session)
 
+    return trio.run(read)
+
+
+def _read_cluster(printer: Printer, common: dict[str, Any]) -> ReadState:
     try:
-        return trio.run(read)
+        return _read_leader(printer, common)
     except DiscoveryDenied, LeaderUnreachable:
         raise
     except NoResponse:
         printer.warn(
             [
-                "for a ZooKeeper ensemble, --bootstrap needs a quorum port, not the client port",
+                _QUORUM_PORT,
                 "without a leader, `quorate snapshot save --directory` still backs up a node's files",
             ]
         )
@@ -191,12 +197,16 @@ def _read_with_fallback(
     if directory is None:
         return _read_cluster(printer, common)
     try:
-        return _read_cluster(printer, common)
+        return _read_leader(printer, common)
     except NoClusterGiven:
-        pass  # a standalone server has no quorum port
+        may_be_client_port = False  # a standalone server has no quorum port
     except NoResponse as error:
         printer.warn([concatenated(f"reads {directory}, because no leader responds: ", str(error))])
-    return read_directory(directory, None)
+        may_be_client_port = not isinstance(error, DiscoveryDenied | LeaderUnreachable)
+    state = read_directory(directory, None)
+    if may_be_client_port and state.history.is_of_ensemble:
+        printer.warn([_QUORUM_PORT])
+    return state
 
 
 def _warnings(state: ReadState) -> list[str]:

@@ -89,7 +89,10 @@ ControllerConfigOption = Annotated[
 ]
 ConfigArgument = Annotated[
     pathlib.Path,
-    typer.Argument(metavar="CONFIG", help="The node's configuration: a .toml or .properties file."),
+    # The reader of configurations explains a missing permission, where typer would only point to --help.
+    typer.Argument(
+        metavar="CONFIG", readable=False, help="The node's configuration: a .toml or .properties file."
+    ),
 ]
 PathArgument = Annotated[
     pathlib.Path,

@@ -1,25 +1,15 @@
-"""Chooses the metadata directory of a Quorate controller whose configuration is derived from a Kafka controller's,
-and lists the systemd unit overrides that its paths need.
+"""Chooses the metadata directory of a Quorate controller whose configuration is derived from a Kafka controller's.
 
 The default stays on Kafka's volume, because a sibling of a mount point is on the root disk or in a container's
 writable layer. It is never inside a broker's log directory, where every folder is treated as a partition.
 """
 
-import grp
 import os
-import pwd
-from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final
 
 from quorate.metadata.command_errors import WrongUsage
-from quorate.metadata.ownership import Owner
 from quorate.metadata.system import mount_point
-
-UNIT_FILE: Final = Path("/etc/quorate/controller.toml")
-UNIT_DIRECTORY: Final = Path("/var/lib/quorate/controller")
-"""The only directory in which the shipped systemd unit, which reads `UNIT_FILE`, can write."""
-_UNIT_USER: Final = "quorate"
+from quorate.procedures.mixed_quorum.systemd_unit import UNIT_DIRECTORY, UNIT_FILE
 
 
 def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partitions: bool) -> Path:
@@ -57,29 +47,3 @@ def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partition
 def _is_confined_to(directory: Path) -> bool:
     """Tells whether this user can write in the directory but not beside it, as Kafka's user in /var/lib/kafka."""
     return os.access(directory, os.W_OK) and not os.access(directory.parent, os.W_OK)
-
-
-def unit_advice(file: Path, directory: Path, owner: Owner | None = None) -> Iterator[str]:
-    """Yields the overrides that the shipped systemd unit needs for this configuration and its user, if any."""
-    lines = []
-    if owner is not None and (user := _name(pwd.getpwuid, owner.uid)) != _UNIT_USER:
-        lines += [f"User={user}", f"Group={_name(grp.getgrgid, owner.gid)}"]
-    if file.absolute() != UNIT_FILE:
-        lines += ["ExecStart=", f"ExecStart=/opt/quorate/bin/quorate controller start {_quoted(file)}"]
-    if not directory.is_relative_to(UNIT_DIRECTORY):
-        lines += [f"ReadWritePaths={_quoted(directory)}", "[Unit]", f"RequiresMountsFor={_quoted(directory)}"]
-    if lines:
-        yield "For the shipped systemd unit, add these lines with `systemctl edit quorate@controller`:"
-        yield from (f"  {line}" for line in ("[Service]", *lines))
-
-
-def _name(look_up: Callable[[int], Sequence[object]], id: int) -> str:
-    try:
-        return str(look_up(id)[0])
-    except KeyError:
-        return str(id)
-
-
-def _quoted(path: Path) -> str:
-    text = str(path.absolute()).replace("%", "%%")
-    return f'"{text}"' if " " in text else text

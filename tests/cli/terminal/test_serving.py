@@ -7,6 +7,7 @@ import signal
 import pytest
 import structlog
 import trio
+import trio.testing
 
 from quorate.cli.terminal.exit_codes import EXIT_CODES, INTERRUPTED
 from quorate.cli.terminal.explain import translate
@@ -37,6 +38,22 @@ def test_the_first_signal_starts_a_controlled_shutdown(number):
     serve(run, stop_at_eof=False)
 
     assert steps == ["handed over"]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_logged"),
+    [(signal.SIGTERM, signal.SIGCONT, False), (signal.SIGCONT, signal.SIGTERM, True)],
+)
+def test_a_resumption_is_logged_unless_it_belongs_to_systemds_stop(log, first, second, is_logged):
+    async def run(stop):
+        signal.raise_signal(first)
+        signal.raise_signal(second)
+        await stop.wait()
+        await trio.testing.wait_all_tasks_blocked()
+
+    serve(run, stop_at_eof=False)
+
+    assert ("the process was resumed" in log.getvalue()) == is_logged
 
 
 def test_the_second_signal_stops_the_node_at_once():

@@ -204,7 +204,8 @@ async def test_a_start_on_a_retired_directory_does_not_blame_the_voter_that_has_
 
 
 @pytest.mark.parametrize("options", [(), ("--write-only",)])
-async def test_the_first_step_can_be_repeated_and_keeps_the_users_edits(run, tmp_path, options):
+async def test_the_first_step_can_be_repeated_and_keeps_the_users_edits(run, tmp_path, options, monkeypatch):
+    monkeypatch.setattr("quorate.procedures.mixed_quorum.systemd_unit.HIDDEN", ())
     kafka, path = kafka_voter(tmp_path), tmp_path / "written.properties"
     source = kafka.saved(tmp_path / "kafka.properties")
     async with kafka.serving():

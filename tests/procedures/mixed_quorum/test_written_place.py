@@ -8,18 +8,13 @@ import pytest
 from quorate.metadata.command_errors import WrongUsage
 from quorate.procedures.mixed_quorum import new_directory
 from quorate.procedures.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
-from quorate.procedures.mixed_quorum.new_directory import (
-    UNIT_DIRECTORY,
-    UNIT_FILE,
-    choose_directory,
-    unit_advice,
-)
+from quorate.procedures.mixed_quorum.new_directory import choose_directory
+from quorate.procedures.mixed_quorum.systemd_unit import UNIT_FILE
 from tests.procedures.mixed_quorum.described_kafka import DescribedKafka, run_beside
 from tests.rigs.ports import free_port
 
 CHECK = ("quorum", "check-controller")
 FILE = pathlib.Path("quorate.toml")
-UNIT = pathlib.Path(__file__).parents[3] / "configs/deploy/systemd/quorate@.service"
 
 
 @pytest.fixture
@@ -75,16 +70,6 @@ def test_the_units_file_gets_the_units_directory_only_on_kafkas_volume(volume, m
     monkeypatch.setattr(new_directory, "UNIT_DIRECTORY", volume / "state")
 
     assert choose_directory(volume / "kafka", UNIT_FILE, 3, has_partitions=False) == volume / "state"
-
-
-def test_the_advice_overrides_the_paths_of_the_shipped_unit():
-    unit = UNIT.read_text().replace("%i", "controller").splitlines()
-    (start,) = [line for line in unit if line.startswith("ExecStart=")]
-    advice = [line.strip() for line in unit_advice(pathlib.Path("/etc/q.toml"), pathlib.Path("/data/q"))]
-
-    assert f"StateDirectory={UNIT_DIRECTORY.relative_to('/var/lib')}" in unit
-    assert {start.replace(str(UNIT_FILE), "/etc/q.toml"), "ReadWritePaths=/data/q"} <= set(advice)
-    assert list(unit_advice(UNIT_FILE, UNIT_DIRECTORY)) == []
 
 
 async def test_a_directory_among_partitions_and_another_voters_address_are_found(run, tmp_path):

@@ -37,7 +37,7 @@ from quorate.procedures.mixed_quorum.kafka_files import (
     read_kafka_file,
     write_from,
 )
-from quorate.procedures.mixed_quorum.new_directory import unit_advice
+from quorate.procedures.mixed_quorum.systemd_unit import unit_advice, unit_findings
 
 _LABELS: Final = {
     VoterSeverity.REFUSED: "Refused",
@@ -231,6 +231,8 @@ def _verdict(
     if isinstance(file, Verdict):
         return file
     printer.warn(file.warnings)
+    if hidden := list(unit_findings(config, file.config.metadata_log_dir)):
+        return Verdict(findings=hidden)
     return trio.run(_check, printer, common, file, kafka_files)
 
 

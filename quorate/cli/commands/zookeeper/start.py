@@ -44,7 +44,9 @@ def start(
     printer: Printer,
     zoo_cfg: Annotated[
         pathlib.Path | None,
-        typer.Argument(metavar="ZOO_CFG", help="The member's zoo.cfg. Its dataDir has the file myid."),
+        typer.Argument(
+            metavar="ZOO_CFG", readable=False, help="The member's zoo.cfg. Its dataDir has the file myid."
+        ),
     ] = None,
     properties: OverridesOption = None,
     directory: Annotated[
