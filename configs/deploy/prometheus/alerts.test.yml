@@ -130,7 +130,7 @@ tests:
                 configuration.
               fix: Start the pod or add the target. If the voter is gone permanently, remove it with `quorate quorum
                 remove-controller`.
-              guide: docs/operations.md#decommission-a-controller
+              guide: docs/nodes.md#decommission-a-controller
               runbook_url: docs/alerts.md#quoratevoterwithouttarget
 
   - interval: 1m
@@ -469,7 +469,7 @@ tests:
               cause: The certificate has not been renewed, or the node rejected the renewal.
               fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
                 needed.
-              guide: docs/operations.md#certificates
+              guide: docs/certificates.md
               runbook_url: docs/alerts.md#quoratecertificateexpiressoon
 
   - interval: 1m
@@ -487,7 +487,7 @@ tests:
               cause: The certificate was not renewed in time, or the node rejected the renewal.
               fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
                 needed.
-              guide: docs/operations.md#certificates
+              guide: docs/certificates.md
               runbook_url: docs/alerts.md#quoratecertificateexpired
 
   - interval: 1m
@@ -505,7 +505,7 @@ tests:
               cause: The new file cannot be read, or TLS connections would fail with it.
               fix: Correct the problem that the node's log reports. Do so before the next restart, because the old certificate
                 exists only in memory.
-              guide: docs/operations.md#certificates
+              guide: docs/certificates.md
               runbook_url: docs/alerts.md#quoratecertificaterenewalrefused
 
   # Controller a counts at minute 80, and ends. The first sample of b, at minute 200, is not 0.
@@ -548,7 +548,7 @@ tests:
                 may be lower.
               fix: Read the values in the controller's log. Set the intended value, for example with `quorate configs alter
                 --broker-defaults --add-config min.insync.replicas=2`.
-              guide: docs/operations.md#eligible-leader-replicas-and-mininsyncreplicas
+              guide: docs/min-insync-replicas.md
               runbook_url: docs/alerts.md#quoratemininsyncreplicaslowered
       - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 150m, exp_alerts: []}
       - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 210m, exp_alerts: *min-isr-lowered}

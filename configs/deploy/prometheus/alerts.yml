@@ -49,7 +49,7 @@ groups:
             configuration.
           fix: Start the pod or add the target. If the voter is gone permanently, remove it with `quorate quorum
             remove-controller`.
-          guide: docs/operations.md#decommission-a-controller
+          guide: docs/nodes.md#decommission-a-controller
           runbook_url: docs/alerts.md#quoratevoterwithouttarget
 
       # A controller that follows a growing log has a leader, which may be one of Kafka's controllers.
@@ -244,7 +244,7 @@ groups:
             may be lower.
           fix: Read the values in the controller's log. Set the intended value, for example with `quorate configs alter
             --broker-defaults --add-config min.insync.replicas=2`.
-          guide: docs/operations.md#eligible-leader-replicas-and-mininsyncreplicas
+          guide: docs/min-insync-replicas.md
           runbook_url: docs/alerts.md#quoratemininsyncreplicaslowered
 
       - alert: QuorateBrokerFenced
@@ -399,7 +399,7 @@ groups:
           cause: The certificate has not been renewed, or the node rejected the renewal.
           fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
             needed.
-          guide: docs/operations.md#certificates
+          guide: docs/certificates.md
           runbook_url: docs/alerts.md#quoratecertificateexpiressoon
 
       - alert: QuorateCertificateExpired
@@ -410,7 +410,7 @@ groups:
           cause: The certificate was not renewed in time, or the node rejected the renewal.
           fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
             needed.
-          guide: docs/operations.md#certificates
+          guide: docs/certificates.md
           runbook_url: docs/alerts.md#quoratecertificateexpired
 
       - alert: QuorateCertificateRenewalRefused
@@ -422,7 +422,7 @@ groups:
           cause: The new file cannot be read, or TLS connections would fail with it.
           fix: Correct the problem that the node's log reports. Do so before the next restart, because the old certificate
             exists only in memory.
-          guide: docs/operations.md#certificates
+          guide: docs/certificates.md
           runbook_url: docs/alerts.md#quoratecertificaterenewalrefused
 
   # The rules above for targets, voters, elections, disks and certificates also hold for members.

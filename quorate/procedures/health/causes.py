@@ -35,7 +35,7 @@ class Cause(enum.Enum):
 
     STOPPED = (
         "{brokers} {are} down",
-        "start {brokers}. Decommission a broker that is permanently lost (docs/operations.md#decommission-a-broker)",
+        "start {brokers}. Decommission a broker that is permanently lost (docs/nodes.md#decommission-a-broker)",
     )
     HUNG = (
         "{brokers} {are} not responding, to this host or to the cluster",
@@ -45,7 +45,7 @@ class Cause(enum.Enum):
         "{brokers} {are} assigned replicas, but not listed",
         (
             "start {brokers}. A running broker may lack the listener of --bootstrap. "
-            "Drain one that is permanently lost (docs/operations.md#decommission-a-broker)"
+            "Drain one that is permanently lost (docs/nodes.md#decommission-a-broker)"
         ),
     )
     FENCED = (
@@ -60,7 +60,7 @@ class Cause(enum.Enum):
         (
             "repair the disk, or free space on it, and restart {brokers}. The broker's log has the error. "
             "If the disk is lost, remove it from log.dirs "
-            "(docs/operations.md#retire-a-broker-disk-or-a-failed-log-directory)"
+            "(docs/nodes.md#retire-a-broker-disk-or-a-failed-log-directory)"
         ),
     )
     NO_FETCH = (

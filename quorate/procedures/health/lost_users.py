@@ -26,7 +26,8 @@ from quorate.network.security.client_authentication import ClientAuthenticator
 
 REMEDY: Final = (
     "restart no further broker, because a bug in Kafka can make it lose them too. Create each deleted user again with "
-    "a random password, and then set the passwords of the lost users again (docs/daily-tasks.md#repair-lost-users)"
+    "a random password, and then set the passwords of the lost users again "
+    "(docs/troubleshooting.md#a-broker-has-lost-scram-users)"
 )
 _ALL_USERS: Final = DescribeUserScramCredentialsRequest(users=None)
 _SETTLING_S: Final = 2.0

@@ -1,4 +1,4 @@
-"""The rolling restart, the failover drill and the removal of a broker, as docs/operations.md prints them."""
+"""The rolling restart, the failover drill and the removal of a broker, as the manual prints them."""
 
 import contextlib
 import os
@@ -18,26 +18,26 @@ from tests.rigs.commands import Ran, environment
 from tests.rigs.nodes import Kind, Node
 
 _PAGE: Final = ROOT / "docs/operations.md"
+_NODES_PAGE: Final = ROOT / "docs/nodes.md"
 _JVM_AFTER_SIGTERM: Final = 128 + signal.SIGTERM
 
 Hook = Callable[[], Awaitable[object]]
 _nothing: Final = trio.lowlevel.checkpoint
 
 
-def _section(title: str) -> str:
-    return _PAGE.read_text().partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+def _section(title: str, page: pathlib.Path = _PAGE) -> str:
+    return page.read_text().partition(f"\n## {title}\n")[2].partition("\n## ")[0]
 
 
-def printed(section: str, command: str) -> list[str]:
+def printed(section: str, command: str, page: pathlib.Path = _PAGE) -> list[str]:
     """Returns the words after `quorate` of the section's line with this command."""
-    (line,) = re.findall(rf"^    \$ quorate ({command}\b.*)", _section(section), re.MULTILINE)
+    (line,) = re.findall(rf"^    \$ quorate ({command}\b.*)", _section(section, page), re.MULTILINE)
     return shlex.split(line, comments=True)
 
 
-def steps_of(subsection: str) -> list[str]:
-    """Returns the numbered steps of a subsection."""
-    text = _PAGE.read_text().partition(f"\n### {subsection}\n")[2].partition("\n#")[0]
-    return re.findall(r"^\d\. (.*)", text, re.MULTILINE)
+def steps_of_ca_change() -> list[str]:
+    """Returns the numbered steps that change the certificate authority."""
+    return re.findall(r"^\d\. (.*)", _section("Change the CA", ROOT / "docs/certificates.md"), re.MULTILINE)
 
 
 def printed_blocks() -> list[str]:
@@ -170,10 +170,10 @@ class Operator:
 
     async def remove(self, broker: Node) -> int:
         """Removes the broker whose id the page has, and returns the number of moved partitions."""
-        drained = await self.run(*printed("Add or remove a broker", "brokers drain"))
+        drained = await self.run(*printed("Decommission a broker", "brokers drain", _NODES_PAGE))
         assert drained["brokers"] == [broker.id]
         await self._stop(broker)
-        await self.run(*printed("Add or remove a broker", "brokers unregister"))
+        await self.run(*printed("Decommission a broker", "brokers unregister", _NODES_PAGE))
         return len(drained["partitions"])
 
     async def _stop(self, node: Node) -> None:

@@ -15,7 +15,7 @@ from tests.e2e.conftest import needs
 from tests.e2e.differential.stand_ins import supported_features
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.kafka import messages
-from tests.e2e.maintenance.runbook import Operator, steps_of
+from tests.e2e.maintenance.runbook import Operator, steps_of_ca_change
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.commands import quorate_async
 from tests.rigs.nodes import Kind
@@ -36,7 +36,7 @@ RESTART, DRILL = "restart the Kafka brokers", "run the [failover drill]"
 
 def printed_steps():
     """Yields each step's files, and the procedures that follow it."""
-    for step in steps_of("Change the CA"):
+    for step in steps_of_ca_change():
         title = re.match(r"\*\*(.*?)\.?\*\*", step)[1]
         yield CHANGES[title], re.findall(f"{re.escape(RESTART)}|{re.escape(DRILL)}", step)
 
