@@ -1,5 +1,7 @@
 """Quorate's tables agree with each Kafka release, and a new difference would be detected."""
 
+import pytest
+
 from tests import ROOT
 from tests.e2e.conftest import full, needs
 from tests.kafka_says.compare import compare, differences, sort_out
@@ -15,10 +17,11 @@ if full():  # it reads the JAR files of three releases
         assert compare().wrong() == []
 
 
-def test_the_differences_page_lists_the_known_feature_differences() -> None:
+@pytest.mark.parametrize("kind", ["api", "feature"])
+def test_the_differences_page_lists_the_known_differences(kind: str) -> None:
     page = ROOT / "docs" / "differences.md"
 
-    assert for_readers("feature") in page.read_text()
+    assert for_readers(kind) in page.read_text()
 
 
 def test_a_changed_fact_is_reported_as_a_new_difference() -> None:

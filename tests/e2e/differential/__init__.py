@@ -5,7 +5,7 @@ stand_ins, messages       the brokers, and which of their replicas hold all ackn
 controllers, side, wire   the two controllers, whose clocks the history moves
 outcomes, comparison      what is compared after each request
 effects                   what a difference means for users
-documented, rules/        the deliberate differences: those that the manual lists, and the rare ones
+documented, rules/        the deliberate differences, each of which the manual lists
 planted, coverage         whether the test can fail, and how much of Kafka's controller it reaches
 lockstep/                 a second comparison with the same rules, in which both controllers share one log
 
@@ -16,8 +16,8 @@ too. Lock-step runs with `--results FILE` add up: `--report FILE` counts each se
 What to do about a run's report:
 
 - If it reports an undocumented difference, fix that. If the difference is deliberate, give it a rule in `rules/` that
-  names its effects, and a row in docs/differences.md, or an entry in `documented.py` if it is rare and harmless.
-  "Only Kafka has a leader" and "only Kafka keeps a replica" must quote their own sentence, the first from the manual.
+  names its effects, and a row in docs/differences.md, or a section in docs/partition-differences.md.
+  "Only Kafka has a leader" and "only Kafka keeps a replica" must each quote their own sentence from there.
 - If only Kafka has a leader with all acknowledged messages, fix that. `messages.py` has the invariant.
 - If a method is never reached, add a step in `steps/`, or a reason in `unreached.txt`.
 

@@ -1,5 +1,7 @@
 """The rules agree with the manual, and excuse no effect that they do not name."""
 
+import re
+
 import attrs
 import pytest
 
@@ -10,15 +12,21 @@ from tests import ROOT
 from tests.controller.cluster_state import directory
 from tests.e2e.differential import outcomes
 from tests.e2e.differential.comparison import EXPIRY, Difference, Event
-from tests.e2e.differential.documented import BOOKKEEPING, RARE_CASES, RULES, rows_of
+from tests.e2e.differential.documented import RULES, rows_of
 from tests.e2e.differential.effects import Effect, effects_of
 from tests.e2e.differential.rules.rule import LISTS, Rules
 from tests.e2e.differential.side import Key
 
-MANUAL = (ROOT / "docs/differences.md").read_text()
-ROWS = {
-    line.split(" | ")[0].removeprefix("| "): line for line in MANUAL.splitlines() if line.startswith("| ")
-}
+
+def cases_in(text: str) -> dict[str, str]:
+    """The text of each table row by its first cell, and of each subsection by its heading."""
+    rows = re.findall(r"^\| (?!subject )(.+?) \| (.*)", text, re.MULTILINE)
+    return dict(rows + re.findall(r"^### (.+)\n((?:(?!#).*\n)*)", text, re.MULTILINE))
+
+
+RARE_PAGE = (ROOT / "docs/partition-differences.md").read_text()
+CASES = cases_in((ROOT / "docs/differences.md").read_text()) | cases_in(RARE_PAGE)
+BOOKKEEPING = cases_in(RARE_PAGE.partition("\n## Differences in epochs and lists of candidates\n")[2])
 
 MOVING = PartitionRegistration(
     replicas=(2, 1),
@@ -50,27 +58,37 @@ def after_fence(ours: PartitionRegistration, theirs: PartitionRegistration) -> D
     )
 
 
-def test_every_rule_has_its_row_in_the_manual_or_one_entry_here():
-    assert sorted({rule.row for rule in RULES} - ROWS.keys()) == sorted([*RARE_CASES, *BOOKKEEPING])
+def test_the_manual_describes_every_rule():
+    assert {rule.row for rule in RULES} - CASES.keys() == set()
 
 
-def test_the_manual_lists_every_case_in_which_only_kafka_has_a_leader():
-    rows = {rule.row for rule in RULES if Effect.ONLY_KAFKA_LEADS in rule.effects}
+def test_every_rare_case_of_the_manual_has_a_rule():
+    assert cases_in(RARE_PAGE).keys() - {rule.row for rule in RULES} == set()
+
+
+def test_a_rare_case_in_which_only_kafka_has_a_leader_stands_under_that_heading():
+    section = RARE_PAGE.partition("\n## A partition can stay offline under Quorate\n")[2].partition("\n## ")[
+        0
+    ]
+    rows = {rule.row for rule in RULES if Effect.ONLY_KAFKA_LEADS in rule.effects} & cases_in(
+        RARE_PAGE
+    ).keys()
 
     assert rows
-    assert rows - ROWS.keys() == set()
+    assert rows - cases_in(section).keys() == set()
 
 
 def test_bookkeeping_excuses_no_other_leader_replica_set_or_response():
     effects = {effect for rule in RULES if rule.row in BOOKKEEPING for effect in rule.effects}
 
+    assert effects
     assert effects <= {Effect.EPOCHS, Effect.DIRECTORIES, *LISTS}
 
 
 def test_every_effect_in_which_kafka_does_better_has_its_own_sentence_in_its_row():
     quoted = [(rule.row, sentence) for rule in RULES for sentence in rule.sentences.values()]
 
-    assert [(row, sentence) for row, sentence in quoted if sentence not in (ROWS | RARE_CASES)[row]] == []
+    assert [(row, sentence) for row, sentence in quoted if sentence not in CASES[row]] == []
     assert len({sentence for _, sentence in quoted}) == len(quoted) > 0
 
 
@@ -85,6 +103,6 @@ def test_a_listed_situation_does_not_excuse_an_unlisted_effect():
     listed = after_fence(attrs.evolve(MOVING, **offline), attrs.evolve(MOVED, **offline))
     harmful = after_fence(attrs.evolve(MOVED, **offline), attrs.evolve(MOVING, leader=1, isr=(1,)))
 
-    assert rows_of(listed) == ["reassignment that an election has completed"]
+    assert rows_of(listed) == ["An election has completed a reassignment"]
     assert effects_of(harmful) == {Effect.ONLY_KAFKA_LEADS, Effect.ONLY_KAFKA_KEEPS}
     assert rows_of(harmful) == []

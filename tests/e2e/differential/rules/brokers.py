@@ -21,8 +21,8 @@ from tests.e2e.differential.steps.lifecycle import EARLY_REGISTRATION, EARLY_RET
 _OF_BROKERS: Final = Rules()
 _OF_PARTITIONS: Final = PartitionRules()
 _LATE_HEARTBEAT: Final = "heartbeat that arrives after its broker has shut down"
-_ALL_FAILED: Final = "heartbeat in which all directories have failed"
-_FAILED_AND_CHANGED: Final = "heartbeat that reports a failed directory, and changes the broker's state"
+_ALL_FAILED: Final = "All log directories of a broker have failed"
+_FAILED_AND_CHANGED: Final = "One heartbeat reports a failed directory and changes the broker's state"
 _RESTART: Final = "broker killed and restarted"
 
 # ---- heartbeats

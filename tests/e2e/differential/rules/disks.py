@@ -19,14 +19,8 @@ from tests.e2e.differential.steps.lifecycle import EARLY_RETURN
 
 RULES: Final = PartitionRules()
 _ASSIGNMENT: Final = "AssignReplicasToDirs"
-STRAY_LEADER: Final = (
-    "leader that is no replica, which Kafka can write if the last ISR member is assigned to a failed directory "
-    "as a reassignment ends"
-)
-_MISSING: Final = (
-    "eligible leader replica whose directory is missing after a clean restart, "
-    "or is unassigned while one is missing"
-)
+STRAY_LEADER: Final = "A Kafka controller has left a leader that is not a replica"
+_MISSING: Final = "A broker with an eligible replica restarts without one of its disks"
 
 
 @RULES.add("replica that is assigned to a failed directory", Effect.EPOCHS)
@@ -45,7 +39,7 @@ def _second_record_undoes_assignment(difference: Difference) -> bool:
     return has_ended and _assignment_takes_two_records(difference)
 
 
-@RULES.add("leaderless partition whose replica gets an online directory", Effect.ONLY_QUORATE_LEADS)
+@RULES.add("A replica of an offline partition moves to a working directory", Effect.ONLY_QUORATE_LEADS)
 def _new_directory_ends_outage(difference: Difference) -> bool:
     event = difference.event
     if event.name != _ASSIGNMENT or not difference.was_offline(event.broker):
@@ -54,7 +48,7 @@ def _new_directory_ends_outage(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "replica that its leader has added to the ISR, although its directory has failed",
+    "A leader adds a replica to the ISR although its directory has failed",
     Effect.ONLY_QUORATE_LEADS,
     Effect.OTHER_LEADER,
     Effect.ONLY_QUORATE_KEEPS,
@@ -69,7 +63,7 @@ def _offline_replica_stays_in_sync(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "replica that its leader has added to the ISR, although its directory has failed",
+    "A leader adds a replica to the ISR although its directory has failed",
     Effect.ONLY_QUORATE_LEADS,
     Effect.OTHER_LEADER,
     Effect.ONLY_QUORATE_KEEPS,
@@ -96,7 +90,7 @@ def _leader_is_no_replica(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "leader that Kafka has elected in a failed directory",
+    "A Kafka controller has elected a leader in a failed directory",
     Effect.ONLY_QUORATE_LEADS,
     Effect.OTHER_LEADER,
     only_kafka_leads="The partition goes offline if no other replica can lead",
@@ -109,7 +103,7 @@ def _one_side_replaces_failed_leader(difference: Difference) -> bool:
     )
 
 
-@RULES.add("successor of a leader that changes the ISR in a failed directory", Effect.RECOVERY)
+@RULES.add("A leader changes the ISR after its own directory has failed", Effect.RECOVERY)
 def _successor_recovers_only_if_incomplete(difference: Difference) -> bool:
     before, ours = difference.before, difference.ours
     if difference.event.name != "AlterPartition" or not difference.was_offline(before.leader):
@@ -139,7 +133,7 @@ def _doubtful_replica_leads(difference: Difference) -> bool:
     return difference.event.name == EARLY_RETURN and _doubtful_replica_stays_eligible(difference)
 
 
-@RULES.add("successors of the last leader", Effect.LAST_KNOWN)
+@RULES.add("The last known leader returns with an empty disk", Effect.LAST_KNOWN)
 def _only_quorate_has_successors(difference: Difference) -> bool:
     """Kafka reads only the first entry, and only while there is no leader."""
     leader, lists = difference.ours["leader"], (difference.ours[LAST_KNOWN], difference.theirs[LAST_KNOWN])

@@ -13,7 +13,7 @@ from tests.e2e.differential.rules.rule import PartitionRules
 RULES: Final = PartitionRules()
 
 
-_PENDING: Final = "election that a config, a feature or a reassignment has made possible"
+_PENDING: Final = "An election becomes possible while a partition is offline"
 
 
 def _was_pending(difference: Difference, side: Fields) -> bool:
@@ -43,7 +43,7 @@ def _quorate_elects_sooner(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "inactive broker in the ISR of an offline partition, after a cancelled reassignment",
+    "A cancellation leaves an inactive broker in the ISR of an offline partition",
     Effect.ONLY_QUORATE_KEEPS,
     Effect.REASSIGNMENT,
     Effect.ISR,
@@ -57,7 +57,7 @@ def _inactive_member_becomes_eligible(difference: Difference) -> bool:
     return difference.has_elr and is_inactive and not difference.ours["isr"]
 
 
-@RULES.add("preferred election, preferred replica not available", Effect.ELIGIBLE, Effect.EPOCHS)
+@RULES.add("preferred election while the preferred replica cannot lead", Effect.ELIGIBLE, Effect.EPOCHS)
 def _preferred_election_changes_something_else(difference: Difference) -> bool:
     is_refused = difference.ours.get(ERROR) is ErrorCode.preferred_leader_not_available
     has_succeeded = difference.theirs.get(ERROR) is ErrorCode.none

@@ -18,8 +18,8 @@ from tests.e2e.differential.rules.rule import (
 )
 
 RULES: Final = PartitionRules()
-_FAILED: Final = "eligible leader replica whose directory fails"
-_REMOVED: Final = "eligible or last known replica that a reassignment removes"
+_FAILED: Final = "The log directory of an eligible replica fails"
+_REMOVED: Final = "A reassignment removes an eligible replica or the last known leader"
 
 # ---- replicas that only Kafka lists
 
@@ -73,7 +73,7 @@ def _removed_replica_stays_last_known(difference: Difference) -> bool:
     return any(_is_removed(difference, replica) for replica in difference.theirs[LAST_KNOWN][:1])
 
 
-@RULES.add("eligible leader replica that is elected, and may commit alone", Effect.ELIGIBLE)
+@RULES.add("An eligible replica is elected, and may commit messages alone", Effect.ELIGIBLE)
 def _others_stay_eligible(difference: Difference) -> bool:
     ours = difference.ours
     is_elected = ours["leader"] in difference.before.eligible_leader_replicas and len(ours["isr"]) == 1

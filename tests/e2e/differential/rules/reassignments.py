@@ -15,7 +15,7 @@ RULES: Final = PartitionRules()
 
 
 @RULES.add(
-    "reassignment that replaces another one, and removes no replica",
+    "A new reassignment replaces another one, and removes no replica",
     Effect.REASSIGNMENT,
     Effect.ONLY_QUORATE_KEEPS,
     Effect.OTHER_LEADER,
@@ -46,7 +46,7 @@ def _is_named_twice(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "reassignment that drops a replica which is still being added",
+    "A new reassignment drops a replica that is still being added",
     Effect.OTHER_LEADER,
     only_kafka_keeps="The replicas that the new target omits are removed sooner",
 )
@@ -57,7 +57,7 @@ def _waits_for_dropped_replica(difference: Difference) -> bool:
     return is_waiting and not is_reassigning(difference.ours) and set(difference.ours["replicas"]) == target
 
 
-@RULES.add("reassignment that an election has completed", Effect.ONLY_QUORATE_KEEPS, Effect.REASSIGNMENT)
+@RULES.add("An election has completed a reassignment", Effect.ONLY_QUORATE_KEEPS, Effect.REASSIGNMENT)
 def _ends_at_another_event(difference: Difference) -> bool:
     event, before = difference.event, difference.before
     if event.name in ("AlterPartition", "AlterPartitionReassignments"):
@@ -75,14 +75,14 @@ def _ends_at_another_event(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "reassignment that an election has completed",
+    "An election has completed a reassignment",
     only_kafka_keeps="so the old replicas can be removed sooner",
 )
 def _ends_sooner_under_a_leader(difference: Difference) -> bool:
     return _ends_at_another_event(difference) and difference.ours["leader"] != NO_LEADER
 
 
-@RULES.add("reassignment that an election has completed", Effect.ONLY_QUORATE_LEADS)
+@RULES.add("An election has completed a reassignment", Effect.ONLY_QUORATE_LEADS)
 def _kafka_removes_the_live_replica(difference: Difference) -> bool:
     return (
         _ends_at_another_event(difference) and difference.ours["leader"] not in difference.theirs["replicas"]
@@ -90,7 +90,7 @@ def _kafka_removes_the_live_replica(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "reassignment whose remaining ISR members cannot lead",
+    "The ISR members that a reassignment would keep cannot lead",
     Effect.ONLY_QUORATE_LEADS,
     Effect.OTHER_LEADER,
     Effect.ONLY_QUORATE_KEEPS,
@@ -129,7 +129,7 @@ def _cancels_without_isr(difference: Difference) -> bool:
 
 
 @RULES.add(
-    "cancelled reassignment with an empty ISR and an eligible leader replica",
+    "A reassignment is cancelled while an old replica is only eligible",
     Effect.REASSIGNMENT,
     *LISTS,
     Effect.OTHER_LEADER,
@@ -143,6 +143,6 @@ def _cancels_with_eligible_replica(difference: Difference) -> bool:
     )
 
 
-@RULES.add("cancelled reassignment without a complete replica", *LISTS)
+@RULES.add("A reassignment is cancelled while no old replica is complete", *LISTS)
 def _cancels_without_complete_replica(difference: Difference) -> bool:
     return _cancels_without_isr(difference) and difference.theirs["isr"] == difference.theirs["replicas"][:1]

@@ -107,7 +107,7 @@ def _kafka_tries_non_replica(
     )
 
 
-@RULES.add("eligible or last known replica that a reassignment removes", Effect.EXCEPTION)
+@RULES.add("A reassignment removes an eligible replica or the last known leader", Effect.EXCEPTION)
 def _kafka_tries_removed_replica(difference: Difference) -> bool:
     return _kafka_tries_non_replica(
         difference, lambda partition: {*partition.eligible_leader_replicas, *partition.last_known_elr}

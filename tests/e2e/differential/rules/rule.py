@@ -1,4 +1,4 @@
-"""A rule excuses certain effects in a certain situation, and names the row or the entry that describes them."""
+"""A rule excuses certain effects in a certain situation, and names the case of the manual that describes them."""
 
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -25,6 +25,7 @@ Situation = Callable[[Difference], object]
 @attrs.frozen
 class Rule:
     row: str
+    """The first cell of the case's row in the manual, or its heading."""
     applies: Situation
     effects: frozenset[Effect]
     sentences: Mapping[Effect, str]
