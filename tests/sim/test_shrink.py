@@ -38,7 +38,7 @@ def replayed(command: str) -> Outcome:
     return world.run(arguments.steps)
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_a_failing_run_shrinks_to_fewer_faults_and_its_command_replays_it() -> None:
     with planted_bugs.truncation_below_the_high_watermark():
         outcome, options = failing(generate_plain)

@@ -55,13 +55,23 @@ def test_plan_counts_match_kafkas_own_copy() -> None:
     assert found.total == 404
 
 
-@pytest.mark.slow
 def test_plan_groups_batches_by_the_configured_size() -> None:
+    tree = real("before-copy")
+
+    def with_size(records: int):
+        return plan(tree, attrs.evolve(OPTIONS, batch_records=records))
+
+    smallest = with_size(1)
+    assert smallest.batches == len(smallest.reading.batches)
+    assert 1 < with_size(100).batches <= smallest.total // 100 + 1 < smallest.batches
+    assert with_size(10**9).batches == 1
+
+
+@pytest.mark.full
+def test_the_default_size_gives_a_large_tree_few_batches() -> None:
     large = plan(real("large"), OPTIONS)
 
     assert 60 < large.batches < large.total / 200
-    assert plan(real("large"), attrs.evolve(OPTIONS, batch_records=10**9)).batches == 1
-    assert plan(real("large"), attrs.evolve(OPTIONS, batch_records=1)).batches == len(large.reading.batches)
 
 
 def test_plan_lists_every_blocker_warning_and_note() -> None:

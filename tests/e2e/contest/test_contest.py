@@ -20,6 +20,7 @@ from tests.e2e.contest.run import Plan, Round, contest
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
+@pytest.mark.full
 def test_a_short_contest_breaks_no_promise(tmp_path):
     rounds = (
         Round(kind="cut from holder", is_busy=True, holders=["blocking-lock"]),

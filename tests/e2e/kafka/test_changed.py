@@ -17,7 +17,7 @@ from tests.rigs.waiting import wait_until
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
-@pytest.mark.parametrize("through", ["broker", "controller"])
+@pytest.mark.parametrize("through", ["broker", pytest.param("controller", marks=pytest.mark.full)])
 def test_a_write_changes_its_item_once(through, tmp_path):
     needs("java")
     with kraft_cluster(tmp_path, "4.4.0", logins=True) as kraft:

@@ -15,7 +15,8 @@ _UNSAFE_ROTATION = ("create --user app --password a", "create --user app2 --pass
 _SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
 
 
-@pytest.mark.parametrize("kind", [Kind.QUORATE, pytest.param(Kind.KAFKA, marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("kind", [Kind.QUORATE, Kind.KAFKA])
 async def test_health_reports_lost_users_until_they_are_repaired(tmp_path, kind):
     session = {"broker.session.timeout.ms": "9000"}  # Kafka lets a broker register again only after it
     layout = Layout(controller_kind=kind, controllers=1, brokers=1, settings=session)

@@ -28,13 +28,9 @@ _GUEST = {
 }
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
-    ("kind", "version"),
-    [
-        (Kind.KAFKA, VERSIONS[-1]),
-        pytest.param(Kind.KAFKA, VERSIONS[0], marks=pytest.mark.full),
-        pytest.param(Kind.QUORATE, VERSIONS[-1], marks=pytest.mark.full),
-    ],
+    ("kind", "version"), [(Kind.KAFKA, VERSIONS[-1]), (Kind.KAFKA, VERSIONS[0]), (Kind.QUORATE, VERSIONS[-1])]
 )
 def test_a_producer_gets_its_acls_back_and_a_topic_its_retention(tmp_path, kind, version):
     settings = {"log.retention.hours": "72"}

@@ -160,7 +160,8 @@ class BrokersWithCredentials(Cluster):
         return ran.code == 0 and ran.json()["brokers"]["total"] == len(self.nodes) - len(self.voters)
 
 
-@pytest.mark.parametrize("kind", [Kind.LIGHTWEIGHT, pytest.param(Kind.BROKER, marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("kind", [Kind.LIGHTWEIGHT, Kind.BROKER])
 async def test_a_typo_stops_the_loop_before_the_last_good_voter_and_its_correction_is_rolled_out(
     tmp_path, kind
 ):

@@ -100,7 +100,8 @@ async def back_up_and_undo(cluster, operator, topic):
     await cluster.until(has_default_retention, "the retention is the default again")
 
 
-@pytest.mark.parametrize("kind", [Kind.QUORATE, pytest.param(Kind.KAFKA, marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("kind", [Kind.QUORATE, Kind.KAFKA])
 async def test_a_profile_reaches_both_sides_from_either_and_an_error_names_the_missing_option(tmp_path, kind):
     async with TwoSides(tmp_path, layout_of(kind, 1)) as cluster:
         await cluster.start()

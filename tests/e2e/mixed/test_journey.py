@@ -19,7 +19,7 @@ CELLS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.full
 async def test_one_voter_is_replaced_leads_and_is_rolled_back_without_losing_a_write(
     tmp_path: pathlib.Path,
 ) -> None:

@@ -167,7 +167,7 @@ def restore_randomly(seed):
 
 
 @pytest.mark.sampled(1)
-@pytest.mark.parametrize("hundred", range(size(20, full=200)))
+@pytest.mark.parametrize("hundred", range(size(6, full=200)))
 def test_a_restore_undoes_exactly_the_selection_and_never_grants_new_access(hundred):
     for seed in range(hundred * 100, hundred * 100 + 100):
         try:

@@ -66,8 +66,8 @@ def test_histories_reach_every_kind_of_change_of_controller_and_of_deciding_soon
         ("fenced-follower-joins", "the ISR"),
         ("stale-epoch-counts", "the response"),
         ("crash-counts-as-clean", "the eligible replicas"),
-        ("fence-ends-reassignment", "only Kafka keeps a replica"),
-        ("kafka-gets-successors", "only Quorate has a leader"),
+        pytest.param("fence-ends-reassignment", "only Kafka keeps a replica", marks=pytest.mark.full),
+        pytest.param("kafka-gets-successors", "only Quorate has a leader", marks=pytest.mark.full),
     ],
 )
 def test_histories_find_a_planted_bug(oracle, name, effect):
