@@ -245,9 +245,14 @@ async def _add(session: CommandSession, acls: Sequence[Acl]) -> None:
 
 async def _are_new(session: CommandSession, acls: Sequence[Acl]) -> dict[Acl, bool]:
     """Tells for each ACL whether the cluster lacks it. The result is empty if the ACLs cannot be read."""
-    filters = dict.fromkeys(
-        attrs.evolve(convert_acl(acl, DeleteAclsFilter), host_filter=None, operation=ANY) for acl in acls
-    )
+    targets = [*dict.fromkeys(Target(Resource(acl.resource_type), acl.resource_name) for acl in acls)]
+    principals = [*dict.fromkeys(acl.principal for acl in acls)]
+    # Each filter costs a request, so the longer list is left open.
+    if len(targets) > len(principals):
+        targets = []
+    elif len(principals) > 1:
+        principals = []
+    filters = _list_filters(targets, ANY, principals)
     is_new: dict[Acl, bool] = {}
     async with reading_earlier_values(session) as reader:
         stored = set(await _describe_acls(reader, filters, latest=True))
