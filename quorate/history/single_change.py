@@ -1,6 +1,7 @@
 """Finds the change at an offset of the metadata log, and which of its items have changed again since (pure)."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
+from functools import partial
 from typing import Any
 
 from quorate.cluster.loaded_snapshot import LoadedSnapshot
@@ -8,7 +9,18 @@ from quorate.history.changes import Change
 from quorate.history.replay import History, Step
 from quorate.history.search import Piece
 from quorate.history.state import State
+from quorate.history.subjects import Subject
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.runs import Run
+from quorate.metadata.records import (
+    AnyRecord,
+    ConfigRecord,
+    NoOpRecord,
+    PartitionChangeRecord,
+    PartitionRecord,
+    TopicRecord,
+)
+from quorate.metadata.records.batch import RecordBatch
 from quorate.procedures.undo.selection import Item, SingleChange
 
 
@@ -44,6 +56,18 @@ def _previous_values(
             yield from (((owner, key), old.get(key)) for key in {*old, *new} if old.get(key) != new.get(key))
 
 
+def changes_no_setting(record: AnyRecord | Run) -> bool:
+    """Tells whether a record is one of the frequent kinds that cannot change a config, an ACL or a quota."""
+    return isinstance(record, Run | PartitionRecord | PartitionChangeRecord | TopicRecord | NoOpRecord)
+
+
+def _spares(subjects: Container[Subject], record: AnyRecord | Run) -> bool:
+    """Tells whether a record certainly leaves the settings among the subjects as they are."""
+    if isinstance(record, ConfigRecord):
+        return ("config", (record.resource_type, record.resource_name)) not in subjects
+    return changes_no_setting(record)
+
+
 class ChangeSearch:
     """Replays a log to its end, and keeps the step that has the record at an offset. Its states have no secrets."""
 
@@ -60,17 +84,29 @@ class ChangeSearch:
 
     @property
     def current(self) -> MetadataImage:
-        return self._history.ends().steps[-1].state.image
+        return self._history.image()
 
     def take(self, piece: Piece) -> bool:
         if not isinstance(piece, LoadedSnapshot):
-            self._before_batch = self.current
-            self._history.add(piece)
+            self._take_batch(piece)
         elif piece.id.offset > self._offset:
             self.change, self.has_stopped = None, True
         else:
             self._history.load_snapshot(piece.id, piece.batches)
         return not self.has_stopped
+
+    def _take_batch(self, batch: RecordBatch) -> None:
+        """Describes only the batch of the change, and the later ones that may change its items again."""
+        history = self._history
+        if self.change is not None:
+            history.add(batch, skips=partial(_spares, self.change.subjects))
+        elif batch.end_offset > self._offset and (
+            batch.base_offset <= self._offset or history.is_in_transaction
+        ):
+            self._before_batch = self.current
+            history.add(batch)
+        else:
+            history.add(batch, skips=lambda _: True)
 
     def _add(self, before: State, step: Step) -> None:
         if self.change is not None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorate.cli.commands.acls import group as acl_commands
 from quorate.local.cluster_files import ClusterSpec
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.cli.command import dev_cluster
@@ -69,6 +70,29 @@ def test_each_item_has_its_own_answer_in_json_and_text(options):
     *rows, summary = text(f"{grant} --topic a,b")
     assert [row.split()[-1] for row in rows] == ["RESULT", "unchanged", "changed"]
     assert summary == "Added 1 ACL; 1 existed already."
+
+
+@pytest.mark.parametrize(("groups", "users"), [(2, 5), (5, 2), (3, 3)])
+def test_acls_add_reads_once_for_each_item_of_its_shorter_list(options, monkeypatch, groups, users):
+    filters, describe_acls = [], acl_commands.describe_acls
+
+    async def noting(send, asked):
+        filters[:] = asked
+        return await describe_acls(send, filters)
+
+    def add(groups_now, users_now):
+        words = [f"--group=g-{groups}-{users}-{number}" for number in range(groups_now)]
+        words += [f"--allow-principal=User:u{number}" for number in range(users_now)]
+        return (
+            call_main("acls", "add", "--operation", "Read", *words, *options).checked().out.splitlines()[-1]
+        )
+
+    monkeypatch.setattr(acl_commands, "describe_acls", noting)
+    add(2, 2)
+    wait_until(lambda: add(2, 2) == "Added 0 ACLs; 4 existed already.", lambda: "ACLs", within_s=60)
+
+    assert add(groups, users) == f"Added {groups * users - 4} ACLs; 4 existed already."
+    assert len(filters) == min(groups, users)
 
 
 def test_a_rejected_write_has_changed_nothing(options):
