@@ -253,12 +253,15 @@ def import_kraft(
         abort=source.transaction_open,
         append_time_ms=source.append_time_ms,
     )
-    files = RealFiles()
-    with creating_directory(files, directory, meta), failing_storage("Creating the directory", directory):
+    files, election = RealFiles(), ElectionState(epoch)
+    with (
+        creating_directory(files, directory, meta, imported=election),
+        failing_storage("Creating the directory", directory),
+    ):
         _write_snapshot(files, directory, source.chosen)
         batches = itertools.chain(_in_quorate_format(source.chosen.log_batches()), opening)
         end = write_log(directory, source.image, batches)
-        QuorumStateFile(files, directory).write(ElectionState(epoch, origin=end.offset))
+        QuorumStateFile(files, directory).write(attrs.evolve(election, origin=end.offset))
     check_copy(directory, LogFiles.at(directory).image(), source.image, "Kafka's log")
     return Imported(source=source, directory=directory, meta=meta, voters=voters, epoch=epoch, end=end)
 

@@ -21,13 +21,18 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.raft.log.errors import AFTER_MOVING_AWAY, AlreadyFormatted
+from quorate.raft.core.election_state import ElectionState
+from quorate.raft.log.errors import AFTER_MOVING_AWAY, AlreadyFormatted, QuorumStateRefused
 from quorate.raft.log.identity import DirectoryLock, MetaProperties, refuse_retired, staging_meta
 from quorate.raft.log.layout import (
     BOOTSTRAP,
+    FLUSHED,
+    QUORUM_STATE,
+    RESERVE,
     STAGED_META,
     occupants,
 )
+from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.snapshot_format import SnapshotComposer
 
 MYID: Final = "myid"
@@ -36,6 +41,7 @@ _LEFTOVER: Final = re.compile(
     r"(\.tmp|\.own\.part)?"
 )
 """The files of a new quorum or ensemble. A directory on which a node has run has segments too."""
+_IMPORT_LEFTOVER: Final = re.compile(rf"{_LEFTOVER.pattern}|\d{{20}}\.log|{FLUSHED}|{RESERVE}")
 
 
 def sealed(
@@ -54,23 +60,26 @@ def sealed(
 
 
 @contextlib.contextmanager
-def creating_directory(files: Files, target: Path, meta: MetaProperties) -> Iterator[None]:
+def creating_directory(
+    files: Files, target: Path, meta: MetaProperties, *, imported: ElectionState | None = None
+) -> Iterator[None]:
     """Creates a metadata directory, and replaces the files of an interrupted attempt.
 
-    meta.properties is put in place last, after the block has written the other files.
+    meta.properties is put in place last, after the block has written the other files. An import, which writes a log
+    too, passes the election state that it will write as `imported`.
     """
-    with claiming_directory(files, target), staging_meta(files, target, meta):
+    with claiming_directory(files, target, imported), staging_meta(files, target, meta):
         yield
 
 
 @contextlib.contextmanager
-def claiming_directory(files: Files, target: Path) -> Iterator[None]:
+def claiming_directory(files: Files, target: Path, imported: ElectionState | None = None) -> Iterator[None]:
     """Locks a missing, empty or unfinished directory, and removes what an interrupted attempt has left."""
     with failing_storage("Creating the directory", target):
         files.make_directory(target)
-        check_can_create(files, target)
+        check_can_create(files, target, imported)
         with DirectoryLock.held(files, target):
-            check_can_create(files, target)  # another command may have finished before the lock was taken
+            check_can_create(files, target, imported)  # another command may have finished meanwhile
             for name in occupants(files.names(target)):
                 if name != MYID:  # the operator may have written it
                     files.remove(target / name)
@@ -86,6 +95,21 @@ def is_unfinished(files: Files, directory: Path) -> bool:
     return STAGED_META in names and all(_LEFTOVER.fullmatch(name) for name in occupants(names))
 
 
+def _is_unfinished_import(files: Files, directory: Path, imported: ElectionState) -> bool:
+    """Tells whether a directory has nothing but the partial output of an interrupted import.
+
+    The marker alone does not prove that of a log, because it outlives a later format. But a node that has run has a
+    quorum-state, and never the import's: no leader is elected in that epoch.
+    """
+    names = files.names(directory)
+    if STAGED_META not in names or not all(map(_IMPORT_LEFTOVER.fullmatch, occupants(names))):
+        return False
+    try:
+        return QUORUM_STATE not in names or QuorumStateFile(files, directory).read() == imported
+    except QuorumStateRefused:
+        return False
+
+
 def check_is_empty(files: Files, target: Path) -> None:
     refuse_retired(target)
     if names := occupants(files.names(target)):
@@ -93,7 +117,9 @@ def check_is_empty(files: Files, target: Path) -> None:
         raise occupied(target, f"it holds {names[0]}", is_controller=is_controller)
 
 
-def check_can_create(files: Files, target: Path) -> None:
+def check_can_create(files: Files, target: Path, imported: ElectionState | None = None) -> None:
+    if imported is not None and _is_unfinished_import(files, target, imported):
+        return
     if not is_unfinished(files, target):
         check_is_empty(files, target)
 
