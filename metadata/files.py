@@ -338,6 +338,23 @@ def replace_file(files: Files, path: Path, content: bytes, *, suffix: str = ".tm
     files.sync_directory(path.parent)
 
 
+def make_directory_like(model: Path, directory: Path, owner: ownership.Owner | None = None) -> None:
+    """Creates a directory, unless it exists, and gives it the access of `model`, or its mode and this owner.
+
+    Nothing is flushed in between. Otherwise a power cut would leave the default mode, which a repeated command would
+    take for the operator's choice.
+    """
+    files, is_new = RealFiles(), not is_dir(directory)
+    files.make_directory(directory.parent)
+    ownership.make_directory(directory)
+    ownership.copy_access(model, directory)
+    if owner is not None:
+        ownership.give(directory, owner)
+    files.sync_directory(directory)
+    if is_new:
+        files.sync_directory(directory.parent)
+
+
 def copy_file(files: Files, source: Path, target: Path) -> None:
     """Copies `source` to the new file `target`, and flushes the copy."""
     with (

@@ -34,7 +34,7 @@ from quorate.disks.metadata_logs.kraft_log import PARTITION, read_identity
 from quorate.disks.metadata_logs.set_aside import is_node_file, move_files
 from quorate.metadata import ownership, system
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.files import RealFiles, replace_file
+from quorate.metadata.files import RealFiles, make_directory_like, replace_file
 from quorate.metadata.ownership import Owner
 from quorate.metadata.path_checks import exists, is_dir
 from quorate.raft.log.errors import StorageRefused
@@ -184,9 +184,7 @@ class Swap:
         """Runs all steps on a locked source. `write` fills the target, and returns its meta.properties."""
         owner = self.owner()
         if not exists(self.target):
-            _FILES.make_directory(self.target)
-            ownership.copy_access(self.source, self.target)
-            ownership.give(self.target, owner)
+            make_directory_like(self.source, self.target, owner)
         attempt = f"{end_offset}-{secrets.token_hex(4)}"
         mark = SwapMark(Stage.RETIRING, self.command, attempt, str(self.target))
         with locked(self.target):

@@ -36,6 +36,8 @@ from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.identity import MetaProperties
 from quorate.raft.log.layout import (
     BOOTSTRAP,
+    META_PROPERTIES,
+    STAGED_META,
     segment_base,
     snapshot_id_of,
 )
@@ -99,8 +101,8 @@ class Restoration:
     """The initial image, including the audit record of the recovery."""
 
 
-def restore_directory(plan: Restoration, files: Files | None = None) -> None:
-    """Creates the target, which must be missing, empty or unfinished.
+def restore_directory(plan: Restoration, files: Files | None = None, *, like: Path | None = None) -> None:
+    """Creates the target, which must be missing, empty or unfinished. Its files get the access of those in `like`.
 
     Raises:
         AlreadyFormatted: the target is not empty. StorageFailed: disk error.
@@ -116,6 +118,8 @@ def restore_directory(plan: Restoration, files: Files | None = None) -> None:
         _write_snapshot(files, plan)
         election = ElectionState(plan.snapshot_id.epoch, origin=plan.snapshot_id.offset)
         QuorumStateFile(files, plan.target).write(election)
+        if like is not None:
+            _copy_access_of_files(like, plan.target)
 
 
 def with_recovery(image: MetadataImage, record: QuorumRecoveryRecord) -> MetadataImage:
@@ -125,7 +129,7 @@ def with_recovery(image: MetadataImage, record: QuorumRecoveryRecord) -> Metadat
     return delta.apply(image.provenance)
 
 
-def copy_access_of_files(source: Path, target: Path) -> None:
+def _copy_access_of_files(source: Path, target: Path) -> None:
     """Gives each file of a new directory the owner and mode of its namesake in the old one, or else of the old log."""
     files = RealFiles()
     source_names = files.names(source)
@@ -134,7 +138,8 @@ def copy_access_of_files(source: Path, target: Path) -> None:
         default=None,
     )
     for name in files.names(target):
-        model = name if name in source_names else like_log
+        final_name = META_PROPERTIES if name == STAGED_META else name
+        model = final_name if final_name in source_names else like_log
         if model is not None and is_file(target / name):
             copy_access(source / model, target / name)
 

@@ -19,9 +19,8 @@ from quorate.disks.metadata_logs.retired_logs import is_retired_quorate_director
 from quorate.disks.metadata_logs.salvage import UNKNOWN_NODE, salvage
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import Refused, WrongUsage
-from quorate.metadata.files import RealFiles, failing_storage
+from quorate.metadata.files import RealFiles, failing_storage, make_directory_like
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, random_uuid, uuid_to_text
-from quorate.metadata.ownership import copy_access
 from quorate.metadata.path_checks import is_dir
 from quorate.metadata.records import QuorumRecoveryRecord, Voter, VotersRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
@@ -30,7 +29,6 @@ from quorate.procedures.recovery.initial_metadata import InitialMetadata
 from quorate.procedures.recovery.new_quorum import (
     Restoration,
     SourceChanged,
-    copy_access_of_files,
     exchange,
     restore_directory,
     with_recovery,
@@ -175,11 +173,9 @@ def recover(
         retired_files = set_aside_retired(target)
         if copies_access:  # before the credentials are written there
             with failing_storage("Creating the directory", target):
-                RealFiles().make_directory(target)
-            copy_access(home, target)
-        restore_directory(_restoration(choice, initial_metadata, voter, record, target, random_uuid(rng)))
-        if copies_access:
-            copy_access_of_files(home, target)
+                make_directory_like(home, target)
+        restoration = _restoration(choice, initial_metadata, voter, record, target, random_uuid(rng))
+        restore_directory(restoration, like=home if copies_access else None)
     if not replaces:
         return Recovered(directory=target, aside=retired_files, record=record)
     aside = home.with_name(f"{home.name}.before-{name}")

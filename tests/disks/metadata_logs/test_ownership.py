@@ -9,11 +9,14 @@ import pytest
 from quorate.cli.commands.zookeeper.tree import _write as write_dump
 from quorate.cli.entry import main
 from quorate.disks.metadata_logs.offline_log import LogFiles
+from quorate.metadata import system
 from quorate.metadata.files import RealFiles, replace_file
 from quorate.procedures.backups.backup import write_backup
+from quorate.raft.log.retired import TAKE_OVER
 from quorate.zookeeper.tree_dump import Dump
 from tests import ROOT
 from tests.disks.directories import CLUSTER, Disk
+from tests.disks.metadata_logs.swap_rig import Host
 from tests.zookeeper.kafka_znodes.trees import real
 
 OWN = (os.geteuid(), os.getegid())
@@ -101,6 +104,32 @@ def test_a_recovered_directory_has_the_owner_and_modes_of_the_old_one(source):
     assert {found for name, found in made.items() if name.startswith("0")} == {(*NODE, 0o600)}
     assert access(source / "meta.properties") == (*NODE, 0o604)
     assert owners(aside) == {NODE}
+
+
+def access_at_each_flush(monkeypatch, *paths):
+    """Returns a set that collects the owners and modes with which a power cut could leave these paths."""
+    flushed = set()
+    monkeypatch.setattr(system, "fsync", lambda _: flushed.update(map(access, filter(os.path.exists, paths))))
+    return flushed
+
+
+def test_a_recovery_flushes_its_directory_and_identity_only_with_their_access(source, home, monkeypatch):
+    flushed = access_at_each_flush(monkeypatch, home / "new", home / "new" / "meta.properties")
+
+    recover(source, "--into", home / "new")
+
+    assert flushed == {(*NODE, 0o700), (*NODE, 0o600)}
+
+
+def test_a_take_over_flushes_its_new_directory_only_with_the_mode_of_the_source(home, monkeypatch):
+    host = Host(home)
+    host.kafka.chmod(0o700)
+    give(host.partition / "quorum-state", 0o600)
+    flushed = access_at_each_flush(monkeypatch, host.quorate)
+
+    host.swap(TAKE_OVER)
+
+    assert flushed == {(*NODE, 0o700)}
 
 
 def test_recovering_into_a_directory_of_another_user_keeps_that_user(source, tmp_path, capsys):
