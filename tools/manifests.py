@@ -12,6 +12,12 @@ _HEADER: Final = (
     "# Generated from configs/deploy/chart by `python -m tools.manifests`, for Kubernetes 1.31 or newer.\n"
     "# docs/kubernetes.md explains how to use it.\n"
 )
+_OPTIONAL_PARTS: Final[Mapping[str, Mapping[str, object]]] = {
+    "backup": {"backup": {"enabled": True}},
+    "recovery": {"recovery": True},
+    "backup-reader": {"backup": {"enabled": True}, "recovery": True},
+}
+"""The templates that get a manifest of their own, with the values that turn each on."""
 
 
 class ChartError(Exception):
@@ -35,9 +41,9 @@ def manifests() -> dict[pathlib.Path, str]:
     for kind, suffix in (("controllers", ""), ("ensemble", "-ensemble")):
         release, stem = f"quorate{suffix}", f"kubernetes{suffix}"
         texts[stem] = render(release, {"kind": kind}, "--skip-tests")
-        for part, value in (("backup", {"enabled": True}), ("recovery", True)):
+        for part, values in _OPTIONAL_PARTS.items():
             only = f"--show-only=templates/{part}.yaml"
-            texts[f"{stem}-{part}"] = render(release, {"kind": kind, part: value}, only)
+            texts[f"{stem}-{part}"] = render(release, {"kind": kind, **values}, only)
     return {DEPLOY / f"{stem}.yaml": _HEADER + text for stem, text in texts.items()}
 
 

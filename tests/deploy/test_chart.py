@@ -17,6 +17,7 @@ from tools.manifests import CHART, ChartError, manifests, render
 
 CLUSTER_ID = "7n8XvgPdowKSvhuEh8JPiA"
 DIGEST = "sha256:" + "a" * 64
+IDLE = ["sleep", "infinity"]
 ODD_TEXT = 'a: b #c {{ .Values }} <no value> "\\ \u2028--- \u2029\x01\té'
 
 
@@ -224,6 +225,9 @@ def test_settings_reach_the_file_and_its_checksum() -> None:
         ({"replicas": 5, "shrinkTo": 3}, "set shrinkTo=0"),
         ({"enabled": False}, "condition: quorate.enabled"),
         ({"clusterId": "short"}, "clusterId"),
+        ({"backup": {"storage": {"existingClaim": "a, b"}}}, "existingClaim"),
+        ({"backup": {"storage": {"size": "ten"}}}, "size"),
+        ({"storage": {"existingClaim": "data"}}, "existingClaim"),
         ({"settings": {"num": {"partitions": 3}}}, "settings"),
         ({"settings": {"quorate.bootstrap.cluster.id": CLUSTER_ID}}, "Remove it from settings"),
         ({"bootstrapWithClusterId": True}, "needs clusterId"),
@@ -262,7 +266,7 @@ def test_every_pod_gets_the_pod_values_as_they_were_written(kind: str) -> None:
     )
 
     assert node["spec"]["affinity"] == affinity
-    assert [pod["spec"]["affinity"] for pod in others] == [{"nodeAffinity": {"a": "1"}}] * 5
+    assert [pod["spec"]["affinity"] for pod in others] == [{"nodeAffinity": {"a": "1"}}] * 6
     for pod in (node, *others):
         metadata, spec = pod["metadata"], pod["spec"]
         assert (metadata["labels"]["no"], metadata["annotations"]["1"]) == ("007", text)
@@ -270,6 +274,43 @@ def test_every_pod_gets_the_pod_values_as_they_were_written(kind: str) -> None:
         assert spec["containers"][0]["env"][-1]["value"] == text
         for container in spec["containers"] + spec.get("initContainers", []):
             assert (container["image"], container["imagePullPolicy"]) == (f"quorate@{DIGEST}", "Always")
+
+
+def claims(pod: dict) -> list[str]:
+    volumes = [volume for volume in pod["spec"]["volumes"] if "persistentVolumeClaim" in volume]
+    return [volume["persistentVolumeClaim"]["claimName"] for volume in volumes]
+
+
+@pytest.mark.parametrize("kind", ["controllers", "ensemble"])
+def test_a_recovery_mounts_each_claim_in_its_own_pod_and_waits_only_for_the_nodes_claims(kind: str) -> None:
+    """Two claims can be in different zones, and the backup's zone can be down."""
+    idle = [pod for pod in pods(kind=kind) if pod["spec"]["containers"][0].get("command") == IDLE]
+    awaited = [pod for pod in idle if "quorate/recovery-of" in pod["metadata"]["labels"]]
+
+    assert {pod["metadata"]["name"]: claims(pod) for pod in idle} == {
+        "main-backup-reader": ["main-backup"],
+        **{f"main-recovery-{id}": [f"data-main-{id}"] for id in range(3)},
+    }
+    assert [claims(pod) for pod in awaited] == [[f"data-main-{id}"] for id in range(3)]
+
+
+@pytest.mark.parametrize("values", [{"recovery": True}, {"backup": {"enabled": True}}])
+def test_the_backup_reader_needs_both_backups_and_a_recovery(values: dict) -> None:
+    needs("helm")
+
+    assert "backup-reader" not in render("main", values)
+
+
+@pytest.mark.parametrize(("existing", "created"), [("", ["main-backup"]), ("007", []), ("main-backup", [])])
+def test_an_existing_claim_replaces_the_charts_backup_claim(existing: str, created: list[str]) -> None:
+    needs("helm")
+    backup = {"enabled": True, "verify": False, "storage": {"existingClaim": existing}}
+    items = list(yaml.safe_load_all(render("main", {"backup": backup, "recovery": True})))
+    by_name = {(item["kind"], item["metadata"]["name"]): item for item in items}
+    job = by_name["CronJob", "quorate-main-backup"]["spec"]["jobTemplate"]["spec"]["template"]
+
+    assert [name for kind, name in by_name if kind == "PersistentVolumeClaim"] == created
+    assert claims(job) == claims(by_name["Pod", "main-backup-reader"]) == [existing or "main-backup"]
 
 
 def test_settings_stay_text(tmp_path: pathlib.Path) -> None:

@@ -110,6 +110,9 @@ backup:
     size: ""
     # Choose a class that does not fail together with the nodes' volumes.
     className: ""
+    # A claim of this namespace that you have created for the backups. The chart then creates none, and ignores size
+    # and className. `helm upgrade --wait` may need it (docs/kubernetes.md#backups).
+    existingClaim: ""
   # A backup needs up to twice a node's memory. The default limit is 2Gi for controllers, and 4Gi for an ensemble.
   resources: {}
 
@@ -120,4 +123,5 @@ serviceMonitor:
   labels: {}
 
 # Stops every node, and starts an idle pod on each node's volume for `quorate storage` commands.
+# With backups, another idle pod mounts the backup volume.
 recovery: false

@@ -1,4 +1,4 @@
-"""Joins the real control plane and the simulated parts into a cluster of three machines."""
+"""Joins the real control plane and the simulated parts into a cluster of three machines, each in its own zone."""
 
 import os
 import shutil
@@ -14,6 +14,13 @@ from tests.deploy.kubernetes.network import Network
 from tests.deploy.kubernetes.sandbox import build_image
 
 MACHINES: Final = ("machine-0", "machine-1", "machine-2")
+_ZONES: Final = {machine: f"zone-of-{machine}" for machine in MACHINES}
+_ZONE_LABEL: Final = "topology.kubernetes.io/zone"
+_STORAGE_CLASS: Final = {
+    "metadata": {"name": "zonal", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+    "provisioner": "example.com/zonal",
+    "volumeBindingMode": "WaitForFirstConsumer",
+}
 # `kubectl exec` needs a real kubelet, so this wrapper enters the container itself.
 _KUBECTL: Final = """
 [ "$1" = exec ] || exec {kubectl} "$@"
@@ -39,12 +46,13 @@ class Cluster:
         self.plane.start()
         capacity = {"cpu": "64", "memory": "256Gi", "pods": "110"}
         ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": timestamp()}
-        for name in MACHINES:
+        for name, zone in _ZONES.items():
             node = {
-                "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},
+                "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, _ZONE_LABEL: zone}},
                 "status": {"capacity": capacity, "allocatable": capacity, "conditions": [ready]},
             }
             self.plane.call_until_accepted("POST", "/api/v1/nodes", node)
+        self.plane.call_until_accepted("POST", "/apis/storage.k8s.io/v1/storageclasses", _STORAGE_CLASS)
         start_thread(self._reconcile)
 
     def _reconcile(self) -> None:
@@ -63,13 +71,18 @@ class Cluster:
             self.network.update_services()
 
     def _provision(self, claim: dict) -> None:
+        """Creates a volume in the zone of the machine that the scheduler has chosen for the claim's first pod."""
         path = self.directory / "memory" / claim["metadata"]["uid"]
-        if path.exists():
+        machine = claim["metadata"].get("annotations", {}).get("volume.kubernetes.io/selected-node")
+        if not machine or path.exists():
             return
+        in_its_zone = {"key": _ZONE_LABEL, "operator": "In", "values": [_ZONES[machine]]}
         (path / "lost+found").mkdir(parents=True, mode=0o700)
         spec = {
             "capacity": claim["spec"]["resources"]["requests"],
             "accessModes": claim["spec"]["accessModes"],
+            "storageClassName": claim["spec"]["storageClassName"],
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [in_its_zone]}]}},
             "hostPath": {"path": str(path)},
             "claimRef": {key: claim["metadata"][key] for key in ("name", "namespace", "uid")},
         }

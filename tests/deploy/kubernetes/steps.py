@@ -18,7 +18,7 @@ _CLUSTER_ID: Final = "7n8XvgPdowKSvhuEh8JPiA"
 def install(release: Release) -> None:
     """Installs with TLS, backups and an id offset, which can then no longer be changed."""
     release.values["firstNodeId"] = 100
-    # Only the restore step takes a backup.
+    # Only the steps that start a job by hand take a backup.
     release.helm(tls=release.create_secrets(), backup={"enabled": True, "schedule": "0 0 29 2 *"})
     release.wait_until_ready()
     release.follow_notes("kubectl wait")
@@ -158,12 +158,32 @@ def reinstall(release: Release) -> None:
     assert [release.identity(node_id) for node_id in release.ids] == identities
 
 
+def existing_claim(release: Release) -> None:
+    """`helm --wait` times out on the chart's unbound backup claim, but not with an unbound claim of the operator."""
+    backup = release.values["backup"]
+    claim = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "own-backups"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    }
+    assert f"{release.name}-backup" in release.rejection_of("backup.keep=7 --wait --timeout=15s")
+
+    release.run(f"echo '{json.dumps(claim)}' | kubectl apply -f -")
+    with_own_claim = backup | {"storage": {"existingClaim": "own-backups"}}
+    release.helm(f"--wait --timeout={WITHIN_S}s", backup=with_own_claim)
+
+    _take_backup(release, "own-backup")
+    phases = release.run(f"kubectl get pvc own-backups {release.name}-backup -o jsonpath={{..phase}}")
+    assert phases == "Bound Pending"
+    release.helm(backup=backup)
+
+
 def restore(release: Release) -> None:
     """Loses all volumes, lets the pods start an empty cluster, and replaces that with the job's backup."""
-    name, first = release.name, release.ids[0]
+    first = release.ids[0]
     cluster_id = release.identity(first)["cluster.id"]
-    release.run(f"kubectl create job first-backup --from=cronjob/{name}-backup")
-    release.run(f"kubectl wait job/first-backup --for=condition=Complete --timeout={WITHIN_S}s")
+    _take_backup(release, "first-backup")
     release.write("record-after")
     release.disconnect()
     _delete_volumes(release, *release.ids)
@@ -171,14 +191,10 @@ def restore(release: Release) -> None:
     assert release.identity(first)["cluster.id"] != cluster_id
 
     _stop_and_set_aside(release, *release.ids)
-    in_first_pod = f"kubectl exec {name}-recovery-{first} --"
-    (backup,) = re.findall(r"\S+\.backup", release.run(f"{in_first_pod} ls /backups"))
-    # There are no Kafka brokers, and so no inventories.
-    options = "--yes --accept-message-loss" if release.kind == "controllers" else "--yes"
-    release.run(f"{in_first_pod} quorate storage restore /backups/{backup} {release.config_file} {options}")
+    restored = _restore_in_another_zone(release)
     _start_recovered(release)
     if release.kind == "ensemble":
-        _lose_after_a_write(release, first)
+        _lose_after_a_write(release, restored)
     else:
         assert release.identity(first)["cluster.id"] == cluster_id
 
@@ -196,6 +212,34 @@ def recover(release: Release) -> None:
     release.run(f"{in_its_pod} quorate storage recover {release.data_directory} --yes")
     _start_recovered(release)
     _lose_after_a_write(release, survivor)
+
+
+def _take_backup(release: Release, job: str) -> None:
+    release.run(f"kubectl create job {job} --from=cronjob/{release.name}-backup")
+    release.run(f"kubectl wait job/{job} --for=condition=Complete --timeout={WITHIN_S}s")
+
+
+def _restore_in_another_zone(release: Release) -> int:
+    """Restores a node that cannot mount the backup volume, and returns its id. The first copy is interrupted."""
+    reader = f"{release.name}-backup-reader"
+    release.run(f"kubectl wait pod/{reader} --for=condition=Ready --timeout={WITHIN_S}s")
+    machine = release.namespace.pods(reader)[reader].spec["nodeName"]
+    pods = release.namespace.pods(f"{release.name}-recovery").values()
+    pod = next(pod for pod in pods if pod.spec["nodeName"] != machine)
+    (backup,) = re.findall(r"\S+\.backup", release.run(f"kubectl exec {reader} -- ls /backups"))
+    send = f"kubectl exec {reader} -- tar -cC /backups {backup}"
+    receive = f"kubectl exec -i {pod.name} -- tar -x"
+    # There are no Kafka brokers, and so no inventories.
+    options = "--yes --accept-message-loss" if release.kind == "controllers" else "--yes"
+    command = f"kubectl exec {pod.name} -- quorate storage restore {backup} {release.config_file} {options}"
+
+    # The stream ends after tar's header and the file's first block.
+    assert "Unexpected EOF" in release.namespace.attempt(f"{send} | head -c 1024 | {receive}").stderr
+    assert "The backup is invalid" in release.namespace.attempt(command).stderr
+
+    release.run(f"{send} | {receive}")
+    release.run(command)
+    return int(pod.labels["apps.kubernetes.io/pod-index"])
 
 
 def _stop_and_set_aside(release: Release, *node_ids: int) -> None:
@@ -359,6 +403,7 @@ STEPS: Final = {
         scale,
         rollback,
         reinstall,
+        existing_claim,
         restore,
         recover,
         from_chart,

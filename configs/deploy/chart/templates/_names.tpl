@@ -19,6 +19,11 @@ matchLabels: {{- include "quorate.nodeLabels" . | nindent 2 }}
 {{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ include "quorate.name" $ }}{{ end }}{{ end }}
 {{- end }}
 
+{{/* The name of the backup claim, as YAML. */}}
+{{- define "quorate.backupClaim" -}}
+{{ .Values.backup.storage.existingClaim | default (print (include "quorate.name" .) "-backup") | toYaml }}
+{{- end }}
+
 {{/* The ids of the largest cluster that the schema allows, separated by spaces. */}}
 {{- define "quorate.possibleIds" -}}
 {{ seq (int .Values.firstNodeId) (int (add .Values.firstNodeId 8)) }}

@@ -1,8 +1,9 @@
 {{- if .Values.backup.enabled -}}
+{{- if not .Values.backup.storage.existingClaim -}}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: {{ include "quorate.name" . }}-backup
+  name: {{ include "quorate.backupClaim" . }}
   annotations: {helm.sh/resource-policy: keep}
 spec:
   # Choose a storage class that does not fail together with the nodes' volumes.
@@ -13,6 +14,7 @@ spec:
   resources:
     requests: {storage: {{ .Values.backup.storage.size | default (eq .Values.kind "ensemble" | ternary "30Gi" "10Gi") }}}
 ---
+{{ end -}}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -33,7 +35,7 @@ spec:
         spec:
           {{- include "quorate.toolPod" . | nindent 10 }}
             - name: data
-              persistentVolumeClaim: {claimName: {{ include "quorate.name" . }}-backup}
+              persistentVolumeClaim: {claimName: {{ include "quorate.backupClaim" . }}}
           containers:
             - name: backup
               args:

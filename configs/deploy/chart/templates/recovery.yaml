@@ -1,7 +1,5 @@
 {{- if .Values.recovery }}
-{{- range $index, $id := splitList " " (include "quorate.ids" .) }}
-{{- /* Only one machine can mount the backup claim, so only the first pod does. */}}
-{{- $hasBackups := and $.Values.backup.enabled (eq $index 0) }}
+{{- range $id := splitList " " (include "quorate.ids" .) }}
 ---
 # An idle pod with the volume and the settings of node {{ $id }}, which must be stopped.
 apiVersion: v1
@@ -16,10 +14,6 @@ spec:
       persistentVolumeClaim: {claimName: data-{{ include "quorate.name" $ }}-{{ $id }}}
     - name: copies
       emptyDir: {}
-    {{- if $hasBackups }}
-    - name: backups
-      persistentVolumeClaim: {claimName: {{ include "quorate.name" $ }}-backup}
-    {{- end }}
   {{- if eq $.Values.kind "ensemble" }}
   initContainers:
     {{- include "quorate.myidContainer" $ | nindent 4 }}
@@ -32,8 +26,5 @@ spec:
       {{- include "quorate.backupResources" $ | nindent 6 }}
       {{- include "quorate.container" $ | nindent 6 }}
         - {name: copies, mountPath: /copies}
-        {{- if $hasBackups }}
-        - {name: backups, mountPath: /backups, readOnly: true}
-        {{- end }}
 {{- end }}
 {{- end }}
