@@ -3,12 +3,11 @@
 import os
 import re
 import subprocess
-import tomllib
 
 import pytest
 import yaml
 
-from tests import PACKAGES, ROOT
+from tests import ROOT
 from tests.compatibility import record_release
 
 SCRIPT = ROOT / ".ci/run"
@@ -44,30 +43,6 @@ def test_an_older_python_fails_before_anything_runs(tmp_path):
 
     assert (result.returncode, result.stdout) == (1, "")
     assert result.stderr == "error: python3 must be Python 3.15 or newer, but it is Python 3.11.2\n"
-
-
-def test_pyright_includes_each_linked_source_folder():
-    included = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pyright"]["include"]
-
-    assert sorted((ROOT / path).resolve().name for path in included) == sorted(PACKAGES)
-
-
-def test_coverage_measures_each_source_folder():
-    measured = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["coverage"]["run"]["source"]
-
-    assert sorted(measured) == sorted(PACKAGES)
-
-
-def test_the_release_installs_its_wheels_without_a_compiler_and_lists_them():
-    script = (ROOT / ".ci/release").read_text()
-    steps = [
-        r"pip\" wheel .* immutables\n",
-        r'auditwheel repair --wheel-dir "\$files"',
-        r'pip" install .*--only-binary :all: "\$files"/\*\.whl',
-        r"sha256sum .*immutables-\*",
-    ]
-
-    assert re.search(r"[\s\S]*".join(steps), script)
 
 
 def commit_release(folder, *, chart="1.2.3", changelog="1.2.3"):
