@@ -17,7 +17,6 @@ import hypercorn.trio
 import trio
 
 from quorate.metadata.command_errors import Refused
-from quorate.metadata.reporting import Warn, ignore
 from quorate.network.ports import LOOPBACK
 from quorate.web.pages import render
 from quorate.web.site import Site, application
@@ -56,7 +55,7 @@ def entry_files(site: Site, served: Served, fragment: str) -> Iterator[tuple[pat
 
 
 @contextlib.asynccontextmanager
-async def serving(site: Site, port: int = 0, warn: Warn = ignore) -> AsyncIterator[Served]:
+async def serving(site: Site, port: int = 0) -> AsyncIterator[Served]:
     """Serves the site during the block.
 
     Raises:
@@ -66,7 +65,7 @@ async def serving(site: Site, port: int = 0, warn: Warn = ignore) -> AsyncIterat
         host, port = listener.getsockname()
         served = Served(host, port, secrets.token_urlsafe(32))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_serve, application(site, port, served.token), listener, warn)
+            nursery.start_soon(_serve, application(site, port, served.token), listener)
             yield served
             nursery.cancel_scope.cancel()
 
@@ -83,15 +82,9 @@ def _listen(port: int) -> socket.socket:
         ) from error
 
 
-async def _serve(app: Any, listener: socket.socket, warn: Warn) -> None:
-    """Runs Hypercorn, and restarts it when a connection raises an exception, as some malformed headers make it do."""
-    while True:
-        config = hypercorn.Config()
-        config.bind = [f"fd://{os.dup(listener.fileno())}"]
-        config.errorlog = None
-        config.include_server_header = False
-        try:
-            await hypercorn.trio.serve(app, config)
-        except* Exception:  # noqa: BLE001
-            warn(["a request could not be read; the page's connections were reset"])
-        await trio.sleep(0.1)
+async def _serve(app: Any, listener: socket.socket) -> None:
+    config = hypercorn.Config()
+    config.bind = [f"fd://{os.dup(listener.fileno())}"]
+    config.errorlog = None
+    config.include_server_header = False
+    await hypercorn.trio.serve(app, config)

@@ -68,9 +68,6 @@ def test_a_malformed_request_does_not_stop_the_server(served: Served) -> None:
     assert ask(served, "POST /api/add", "{}").status == 500
     with contextlib.suppress(OSError, http.client.HTTPException):
         ask(served, "GET /", Connection="upgrade", Upgrade="websocket", **{"Sec-WebSocket-Protocol": "é"})
-    for _ in range(3):  # these may be reset while Hypercorn starts again
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            ask(served, "GET /")
     assert ask(served, "GET /api/notes").status == 200
 
 

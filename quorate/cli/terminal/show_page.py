@@ -7,7 +7,6 @@ import webbrowser
 
 import trio
 
-from quorate.cli.terminal.output import warn
 from quorate.metadata import system
 from quorate.server.process import stop_signals
 from quorate.web.server import entry_files, serving
@@ -17,7 +16,7 @@ from quorate.web.site import Site
 async def show(site: Site, *, port: int = 0, browser: bool = True, fragment: str = "") -> None:
     """Serves the site and opens it. Returns at Ctrl-C, SIGTERM or, without nohup, SIGHUP."""
     with trio.open_signal_receiver(*stop_signals()) as signals:
-        async with serving(site, port, warn) as served:
+        async with serving(site, port) as served:
             with entry_files(site, served, fragment) as (page, token):
                 sys.stdout.write(
                     f"The {site.name} runs at {served.url} until Ctrl-C.\n"
