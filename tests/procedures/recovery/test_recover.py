@@ -1,6 +1,7 @@
 """Recovery and restore: the choice of a log, the report of losses, and the new directory."""
 
 import json
+import os
 import pathlib
 import random
 import re
@@ -374,6 +375,15 @@ def test_a_truncated_backup_is_invalid(backup):
     path.write_bytes(path.read_bytes()[:-10])
     with pytest.raises(Refused, match="SHA-256"):
         read_backup(path)
+
+
+def test_no_beginning_of_a_backup_is_valid(backup):
+    """An interrupted copy can end at any byte, also between two batches."""
+    path, _ = backup
+    for size in reversed(range(path.stat().st_size)):
+        os.truncate(path, size)
+        with pytest.raises(Refused, match="The backup is invalid"):
+            read_backup(path)
 
 
 def test_a_restored_log_starts_far_above_the_backups_offset_and_epoch(backup, tmp_path):
