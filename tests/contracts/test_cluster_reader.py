@@ -84,7 +84,7 @@ _ALL_ACLS: Final = acls.DescribeAclsRequest(
 )
 
 
-class LogReader(ClusterReader):
+class LogOnlyReader(ClusterReader):
     """Reads the log of a Quorate controller as if that were a Kafka controller."""
 
     async def source(self):
@@ -310,7 +310,7 @@ def _readers(cluster):
     voter = cluster.voters[-1]
     if voter.kind is Kind.QUORATE:
         yield "a Quorate controller", voter, ClusterReader
-    yield "the log", voter, LogReader if voter.kind is Kind.QUORATE else ClusterReader
+    yield "the log", voter, LogOnlyReader if voter.kind is Kind.QUORATE else ClusterReader
 
 
 async def _check_sources(scene, denied):

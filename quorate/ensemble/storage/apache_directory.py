@@ -15,7 +15,13 @@ from typing import Any, Final, NamedTuple
 
 from crc32c import crc32c
 
-from quorate.ensemble.storage.apache_format import LogReader, Snapshot, Transaction, Unreadable, read_snapshot
+from quorate.ensemble.storage.apache_format import (
+    Snapshot,
+    Transaction,
+    TransactionLogReader,
+    Unreadable,
+    read_snapshot,
+)
 from quorate.ensemble.storage.apache_replay import Replay
 from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.old_journal import FENCE
@@ -187,7 +193,7 @@ def _transactions(
     for log in logs:
         if log.zxid < first_needed:
             continue
-        reader = LogReader(read_whole(files, log.path))
+        reader = TransactionLogReader(read_whole(files, log.path))
         try:
             for transaction in reader.transactions():
                 yield log.path, transaction

@@ -158,7 +158,7 @@ def _read_node(reader: Reader, acls: dict[int, tuple[Acl, ...]], sessions: Conta
     return node
 
 
-class LogReader:
+class TransactionLogReader:
     """Reads one transaction log. The server fills the file with zeros in advance, so these mark its regular end."""
 
     def __init__(self, data: bytes) -> None:

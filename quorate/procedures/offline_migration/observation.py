@@ -18,6 +18,7 @@ from quorate.admin.client.partitions import ALL_TOPICS
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session, call_nodes
 from quorate.admin.client.topic_batches import in_parts
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.disks.kafka_disks.effective import Configs
 from quorate.metadata.command_errors import Refused
@@ -47,7 +48,6 @@ _PARTITIONS_PER_REQUEST: Final = 5000
 _TOPICS_PER_REQUEST: Final = 200
 _USE_SUPER_USER: Final = "authenticate as a super user, with --command-config"
 
-Partition = tuple[str, int]
 Entity = frozenset[tuple[str, str | None]]
 
 
@@ -57,10 +57,10 @@ class Placement:
 
     brokers: Mapping[int, Address]
     topic_ids: Mapping[str, str]
-    leaders: Mapping[Partition, int]
+    leaders: Mapping[TopicPartition, int]
     """The leader of each partition that has one."""
-    end_offsets: Mapping[Partition, int | ErrorCode]
-    start_offsets: Mapping[Partition, int | ErrorCode]
+    end_offsets: Mapping[TopicPartition, int | ErrorCode]
+    start_offsets: Mapping[TopicPartition, int | ErrorCode]
 
 
 @attrs.frozen(kw_only=True)
@@ -112,11 +112,11 @@ async def observe_placement(
         for state in topic.partitions
         if state.leader_id in brokers and topic.name in manifest.topics
     }
-    partitions_by_leader: defaultdict[int, list[Partition]] = defaultdict(list)
+    partitions_by_leader: defaultdict[int, list[TopicPartition]] = defaultdict(list)
     for partition, leader in leaders.items():
         partitions_by_leader[leader].append(partition)
-    ends: dict[Partition, int | ErrorCode] = {}
-    starts: dict[Partition, int | ErrorCode] = {}
+    ends: dict[TopicPartition, int | ErrorCode] = {}
+    starts: dict[TopicPartition, int | ErrorCode] = {}
     for leader, partitions in partitions_by_leader.items():
         for piece in in_parts(partitions, _PARTITIONS_PER_REQUEST):
             for offsets, which in ((ends, LATEST), (starts, EARLIEST)):

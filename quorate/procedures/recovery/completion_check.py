@@ -16,6 +16,7 @@ from quorate.admin.client.brokers import LIST_CONTROLLERS
 from quorate.admin.client.live_image import committed_image
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session, call_nodes
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.controller.handlers import former_isr, recovery
 from quorate.metadata.errors import ErrorCode
@@ -29,7 +30,6 @@ from quorate.network.connection import Failure, FailureKind
 from quorate.network.sides import Side, Sides
 from quorate.procedures.recovery.completion import (
     Expected,
-    Partition,
     accepted_losses,
     expected_ends,
     missing_messages,
@@ -168,14 +168,14 @@ async def compare_offsets(
 
 
 async def _list_offsets_at_leaders(
-    image: MetadataImage, expected: Mapping[Partition, Expected], timestamp: int, options: RequestOptions
-) -> tuple[dict[Partition, int | ErrorCode], list[str]]:
+    image: MetadataImage, expected: Mapping[TopicPartition, Expected], timestamp: int, options: RequestOptions
+) -> tuple[dict[TopicPartition, int | ErrorCode], list[str]]:
     """Returns the EARLIEST or LATEST offsets, and a problem for each broker that could not be asked."""
-    partitions_by_leader: defaultdict[int | None, list[Partition]] = defaultdict(list)
+    partitions_by_leader: defaultdict[int | None, list[TopicPartition]] = defaultdict(list)
     for partition, on_disks in expected.items():
         partitions_by_leader[on_disks.leader].append(partition)
     problems: list[str] = []
-    offsets: dict[Partition, int | ErrorCode] = {}
+    offsets: dict[TopicPartition, int | ErrorCode] = {}
     for broker_id, broker in sorted(image.cluster.brokers.items()):
         result = await _list_offsets_at_any_listener(
             broker, partitions_by_leader[broker_id], timestamp, options
@@ -192,11 +192,11 @@ async def _list_offsets_at_leaders(
 
 
 async def _list_offsets_at_any_listener(
-    broker: BrokerRegistration, partitions: Sequence[Partition], timestamp: int, options: RequestOptions
-) -> dict[Partition, int | ErrorCode] | str:
+    broker: BrokerRegistration, partitions: Sequence[TopicPartition], timestamp: int, options: RequestOptions
+) -> dict[TopicPartition, int | ErrorCode] | str:
     """Returns the offsets, or why no listener reported them. A listener may deny topics that another one allows."""
     reasons = []
-    offsets: dict[Partition, int | ErrorCode] = {}
+    offsets: dict[TopicPartition, int | ErrorCode] = {}
     for listener in broker.listeners:
         result = await _list_offsets(Address(listener.host, listener.port), partitions, timestamp, options)
         if isinstance(result, Failure):
@@ -210,9 +210,9 @@ async def _list_offsets_at_any_listener(
 
 
 async def _list_offsets(
-    address: Address, partitions: Sequence[Partition], timestamp: int, options: RequestOptions
-) -> dict[Partition, int | ErrorCode] | Failure:
-    offsets: dict[Partition, int | ErrorCode] = dict.fromkeys(
+    address: Address, partitions: Sequence[TopicPartition], timestamp: int, options: RequestOptions
+) -> dict[TopicPartition, int | ErrorCode] | Failure:
+    offsets: dict[TopicPartition, int | ErrorCode] = dict.fromkeys(
         partitions, ErrorCode.unknown_topic_or_partition
     )
     for first in range(0, len(partitions), _PARTITIONS_PER_REQUEST):
