@@ -12,6 +12,7 @@ from quorate.library.coordination.attempts import Attempt, HeldLock
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.tenure import Tenure
 from quorate.library.coordination.ticket import Ticket
+from quorate.library.unlisted_tasks import gathered
 
 both_backends = pytest.mark.parametrize("backend", ["asyncio", "trio"])
 ENDLESS = range(10)
@@ -133,6 +134,19 @@ def test_an_exception_handler_around_the_event_loop_does_not_make_each_step_a_cl
         anyio.run(holder.leave_behind, worker, backend=backend)
 
     assert holder.steps == ["step"]
+
+
+def test_asyncio_still_shows_the_tasks_of_a_gather():
+    """`gathered` reads the undocumented `_children`, and would silently find nothing if Python renamed it."""
+
+    async def main():
+        first, second = (asyncio.create_task(asyncio.sleep(0)) for _ in range(2))
+        inner = asyncio.gather(second)
+        outer = asyncio.gather(first, inner)
+        await outer
+        assert list(gathered(outer)) == [first, inner, second]
+
+    asyncio.run(main())
 
 
 def test_a_shielded_gather_keeps_the_lock_for_its_other_steps_when_one_fails():
