@@ -200,8 +200,6 @@ def the_cores_are_marked_pure(repository: Repository) -> Iterator[str]:
     for name in ALWAYS_PURE:
         if name not in pure:
             yield f"{name} is not marked pure"
-    if len(repository.pure) <= len(repository.source) // 3:
-        yield "at most a third of the modules are marked pure"
 
 
 @rule

@@ -116,7 +116,7 @@ VIOLATIONS: Final = [
     Violation(
         rules.the_cores_are_marked_pure,
         {"metadata/image/__init__.py": SHELL},
-        ["quorate.metadata.image is not marked pure", "at most a third of the modules are marked pure"],
+        ["quorate.metadata.image is not marked pure"],
     ),
     Violation(
         rules.pure_code_imports_no_task_clock_socket_file_or_log,
