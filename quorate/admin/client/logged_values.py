@@ -47,6 +47,17 @@ def logged_brokers(image: MetadataImage, preferred: Mapping[int, Address]) -> Br
     )
 
 
+def at_same_listener(image: MetadataImage, known: Mapping[int, Address]) -> dict[int, Address]:
+    """Returns every broker's address at the listener to which the `known` addresses of some brokers belong."""
+    addresses = {
+        (id, listener.name): Address(listener.host, listener.port)
+        for id, broker in image.cluster.brokers.items()
+        for listener in broker.listeners
+    }
+    names = {name for (id, name), address in addresses.items() if address == known.get(id)}
+    return {id: address for (id, name), address in addresses.items() if name in names}
+
+
 def logged_partition(image: MetadataImage, topic: str, index: int, part: PartitionRegistration) -> Partition:
     offline = tuple(
         id

@@ -36,6 +36,7 @@ from quorate.network.cluster_client import NeedsBroker
 lazy from quorate.admin.client.cut_off_brokers import diagnosed_view
 lazy from quorate.admin.client.logged_cluster import LoggedCluster
 lazy from quorate.admin.client.logged_values import (
+    at_same_listener,
     logged_brokers,
     logged_min_isr,
     logged_moves,
@@ -305,7 +306,8 @@ class ClusterReader:
         image = await self.image()
         if not self.has_topic_apis:
             return logged_brokers(image, await logged_addresses(self.session, image))
-        logged, listed = logged_brokers(image, {}), await read_brokers(self.session)
+        listed = await read_brokers(self.session)
+        logged = logged_brokers(image, at_same_listener(image, listed.running))
         listeners = {**logged.listeners, **{id: listed.addresses(id) for id in listed.by_id}}
         return attrs.evolve(logged, listeners=listeners)
 

@@ -66,7 +66,7 @@ def _finding(kind: int, name: str, key: str, value: str) -> Incompatibility:
         why = "a Kafka controller cannot parse it, and then cannot change those partitions or fence their brokers"
         remedy = f"run `{command}={parse_min_isr(value)}`"
     else:
-        why = "because of the blank, controllers read false, but brokers and Quorate up to 0.8.0 read true"
+        why = "because of the blank, controllers read false, but brokers read true"
         remedy = f"run `{command}=true`, which allows unclean elections, or set it to false"
     what = f'{holder} has {key}="{one_line(value)}".'
     return Incompatibility("config-value", VoterSeverity.WARNING, what, why=why, remedy=remedy)

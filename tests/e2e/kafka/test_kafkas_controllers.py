@@ -68,7 +68,7 @@ LIVE: Final = (
     Row("quotas alter --user {name} --add-config producer_byte_rate=123456", "Altered"),
     Row("quotas list", "producer_byte_rate +123456", needs_broker=True),
     Row("quotas describe --user {name}", "123456", needs_broker=True),
-    Row("brokers list", "101 .* unfenced .*\n102 .* unfenced", needs_broker=True),
+    Row("brokers list", "101 .* unfenced .*\n102 .* unfenced"),
     Row("brokers describe --id 101", "101 .* unfenced +[1-9]"),
     Row("topics sizes --broker 101", "on broker 101"),
     Row("brokers unregister --id 177", "BROKER_ID_NOT_REGISTERED", 1),

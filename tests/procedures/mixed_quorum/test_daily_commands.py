@@ -64,7 +64,7 @@ async def test_a_follower_serves_the_read_that_a_kafka_leader_lacks():
 
 
 @pytest.mark.parametrize("has_quorum", [True, False])
-async def test_brokers_list_refers_to_the_log_only_if_there_is_one(run, monkeypatch, has_quorum):
+async def test_brokers_list_says_if_it_may_lack_fenced_brokers(run, monkeypatch, has_quorum):
     async def without_fenced(session):
         return cluster.DescribeClusterResponse(), False
 
@@ -76,7 +76,8 @@ async def test_brokers_list_refers_to_the_log_only_if_there_is_one(run, monkeypa
     async with broker.serving():
         ran = await run_beside(run, "brokers", "list", "--bootstrap", broker.address)
 
-    assert (ran.code, "image cat" in ran.err) == (0, has_quorum)
+    assert (ran.code, "does not list fenced brokers" in ran.err) == (0, has_quorum)
+    assert ("No registered brokers" in ran.out) != has_quorum
 
 
 def test_users_are_sorted_although_kafka_lists_them_in_hash_order(run, monkeypatch):

@@ -13,7 +13,6 @@ import typer
 
 from quorate.admin.client import early_fencing, impact_reading
 from quorate.admin.client.authorized_operations import is_allowed_on_cluster
-from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.cluster_values import partitions_of
 from quorate.admin.client.configs import node_configs_request
 from quorate.admin.client.marks import read_marks
@@ -34,6 +33,7 @@ from quorate.cli.terminal.options import command_group
 from quorate.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.guardrails import BROKER_KINDS
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import DescribeClusterBroker
@@ -60,7 +60,10 @@ IdsOption = Annotated[
 @cluster_command
 async def list_brokers(session: CommandSession) -> None:
     """Lists the registered brokers, including fenced ones."""
-    brokers = (await _registered(session, await read_brokers(session))).values()
+    reader = ClusterReader(session)
+    registered = await _registered(session, reader)
+    session.printer.warn(gap.text for gap in reader.gaps)
+    brokers = registered.values()
     rows = [
         (
             broker.broker_id,
@@ -72,10 +75,13 @@ async def list_brokers(session: CommandSession) -> None:
         for broker in brokers
     ]
     fenced = sum(broker.is_fenced for broker in brokers)
+    summary = f"{plural(len(brokers), 'broker')}, {fenced} fenced" if brokers else "No registered brokers."
+    if reader.gaps:
+        summary = f"{plural(len(brokers), 'unfenced broker')}; any fenced brokers are missing"
     session.printer.show(
         {"brokers": [_document(broker) for broker in brokers]},
         Table(("BROKER", "ADDRESS", "RACK", "STATE", "KIND"), rows),
-        f"{plural(len(brokers), 'broker')}, {fenced} fenced" if brokers else "No registered brokers.",
+        summary,
     )
 
 
@@ -85,7 +91,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     """Describes all or the given brokers, and their disks."""
     requested = parsing.broker_ids("--id", id) if id else None
     reader = ClusterReader(session)
-    registered = await _registered(session, await reader.brokers())
+    registered = await _registered(session, reader)
     shown = sorted(registered) if requested is None else requested
     disks = await _disks(session, reader, shown)
     cordoned = {id for id in disks if disks[id].is_cordoned}
@@ -172,12 +178,19 @@ async def unregister_broker(
     check_response(f"Broker {id} was not unregistered.", response.error_code, response.error_message)
 
 
-async def _registered(session: CommandSession, brokers: BrokerList) -> Mapping[int, DescribeClusterBroker]:
-    if not brokers.has_fenced and await _has_quorum(session):
-        session.printer.warn(
-            ["this release does not list fenced brokers; `quorate image cat /cluster/brokers` has them"]
-        )
-    return brokers.by_id
+async def _registered(session: CommandSession, reader: ClusterReader) -> Mapping[int, DescribeClusterBroker]:
+    """Returns the brokers, with the fenced ones unless the reader notes a gap."""
+    brokers = await reader.brokers()
+    if brokers.has_fenced or not await _has_quorum(session):
+        return brokers.by_id
+    quorum = None
+    with contextlib.suppress(ExplainedError):  # the principal may lack DESCRIBE on the cluster
+        quorum = await ClusterReader(_for_probes(session)).quorum()
+    return (await reader.with_fenced_brokers(quorum)).by_id
+
+
+def _for_probes(session: CommandSession) -> CommandSession:
+    return attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
 
 
 async def _has_quorum(session: CommandSession) -> bool:
@@ -188,7 +201,7 @@ async def _has_quorum(session: CommandSession) -> bool:
 
 async def _disks(session: CommandSession, reader: ClusterReader, ids: list[int]) -> dict[int, Disks]:
     """Returns what these brokers report within the probe timeout. Lightweight brokers are left out."""
-    probe_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
+    probe_session = _for_probes(session)
     return await read_log_dirs(probe_session, await data_brokers(probe_session, reader, ids))
 
 
