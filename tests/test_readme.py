@@ -44,26 +44,22 @@ def _gate_steps(gate: str) -> list[list[str]]:
     return found
 
 
-def _check_first_screen(first_screen: str) -> None:
-    lines = _indented(first_screen)
+def test_the_readme_begins_with_two_command_lines_that_each_create_an_environment() -> None:
+    lines = _indented(FIRST_SCREEN)
 
     assert len(lines) == 2
     for line in lines:
         assert line.startswith(f"{_NEW_ENVIRONMENT} .venv && .venv/bin/")
 
 
-def test_the_readme_begins_with_two_command_lines_that_each_create_an_environment() -> None:
-    _check_first_screen(FIRST_SCREEN)
-
-
 def test_the_commands_of_the_readme_fit_their_boxes() -> None:
     assert [line for line in README.splitlines() if line.startswith("    ") and len(line) > 4 + 80] == []
 
 
-def _check_gate(gate: str, number: int) -> None:
-    """Checks that the gate runs the README's command line with this number."""
+@pytest.mark.parametrize("number", [0, 1])
+def test_the_gate_runs_the_readmes_command_lines(number: int) -> None:
     wanted = _steps(_indented(FIRST_SCREEN)[number])
-    run = _gate_steps(gate)
+    run = _gate_steps(GATE)
 
     assert len(wanted) == 2
     if number == 0:
@@ -75,11 +71,6 @@ def _check_gate(gate: str, number: int) -> None:
         assert tests in run
         (installed,) = [step for step in run if step[:-1] == install[:-1] and "-e" in step]
         assert installed[-1] in (install[-1], install[-1].replace("[test]", "[test,lint,docs]"))
-
-
-@pytest.mark.parametrize("number", [0, 1])
-def test_the_gate_runs_the_readmes_command_lines(number: int) -> None:
-    _check_gate(GATE, number)
 
 
 def _quorate_commands(pages: str) -> Iterator[list[str]]:
@@ -103,80 +94,24 @@ def _leaf(words: list[str]) -> tuple[str, ...]:
 COMMANDS: Final = sorted({_leaf(words) for words in _quorate_commands(FIRST_PAGES)})
 
 
-def _check_variety(commands: list[tuple[str, ...]]) -> None:
-    assert len(commands) >= 10
-    assert ("demo",) in commands
-
-
-def _check_command(words: tuple[str, ...], capsys: pytest.CaptureFixture[str]) -> None:
-    assert main([*words, "--help"]) == 0
-    assert f"quorate {' '.join(words)}" in capsys.readouterr().out
-
-
-def _check_options(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
-    assert main([*_leaf(words), "--help"]) == 0
-    said = capsys.readouterr().out
-    for option in (word for word in words if word.startswith("--")):
-        assert re.search(rf"{option}\b", said), option
-
-
 def test_the_first_pages_show_the_demo_and_at_least_ten_commands() -> None:
-    _check_variety(COMMANDS)
+    assert len(COMMANDS) >= 10
+    assert ("demo",) in COMMANDS
 
 
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
 def test_every_command_of_the_first_pages_exists(
     words: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    _check_command(words, capsys)
+    assert main([*words, "--help"]) == 0
+    assert f"quorate {' '.join(words)}" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
     "words", [words for words in _quorate_commands(FIRST_PAGES) if "--" in " ".join(words)], ids=" ".join
 )
 def test_every_option_of_the_first_pages_exists(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
-    _check_options(words, capsys)
-
-
-# ---- each check fails once
-
-
-@pytest.mark.parametrize(
-    "first_screen",
-    [f"{FIRST_SCREEN}\n    {_NEW_ENVIRONMENT} .venv && .venv/bin/pip list", "    pip install .\n    pytest"],
-    ids=["a third line", "no environment"],
-)
-def test_check_rejects_another_first_screen(first_screen: str) -> None:
-    with pytest.raises(AssertionError):
-        _check_first_screen(first_screen)
-
-
-@pytest.mark.parametrize(("number", "word"), [(0, "demo"), (1, "pytest")])
-def test_check_rejects_a_gate_that_lacks_a_command_of_the_readme(number: int, word: str) -> None:
-    with pytest.raises(AssertionError):
-        _check_gate(GATE.replace(word, "other"), number)
-
-
-@pytest.mark.parametrize(
-    "commands",
-    [[("demo",)], [words for words in COMMANDS if words != ("demo",)]],
-    ids=["too few", "no demo"],
-)
-def test_check_rejects_first_pages_that_show_too_little(commands: list[tuple[str, ...]]) -> None:
-    with pytest.raises(AssertionError):
-        _check_variety(commands)
-
-
-@pytest.mark.parametrize("page", ["Run `quorate topics polish`.", "    $ quorate topics polish"])
-def test_check_rejects_an_unknown_command(page: str, capsys: pytest.CaptureFixture[str]) -> None:
-    (words,) = _quorate_commands(page)
-
-    with pytest.raises(AssertionError):
-        _check_command(_leaf(words), capsys)
-
-
-def test_check_rejects_an_unknown_option(capsys: pytest.CaptureFixture[str]) -> None:
-    (words,) = _quorate_commands("    quorate topics create --topic orders --polish")
-
-    with pytest.raises(AssertionError, match="--polish"):
-        _check_options(words, capsys)
+    assert main([*_leaf(words), "--help"]) == 0
+    help_text = capsys.readouterr().out
+    for option in (word for word in words if word.startswith("--")):
+        assert re.search(rf"{option}\b", help_text), option
