@@ -1,11 +1,6 @@
-"""The tests. README.md lists the folders and says where a new test goes.
+"""The tests. README.md lists the folders, says where a new test goes, and explains the split run and the fork server.
 
-With `--dist loadfile`, each worker collects and runs only its share of the files (`rigs/split_run.py`), so the first
-results come early. With `--dist worksteal`, every worker collects all files and can take over another's tests, which
-suits the long slow tests.
-
-The tests cache bytecode even if `PYTHONDONTWRITEBYTECODE` is set, because they start thousands of processes. Except in
-`tests.full`, they fork nodes from `rigs/fork_server.py`, which saves their imports.
+The tests cache bytecode even if `PYTHONDONTWRITEBYTECODE` is set, because they start thousands of processes.
 """
 
 import os
