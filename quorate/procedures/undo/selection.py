@@ -6,6 +6,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.metadata.acls.permissions import Acl, Pattern, Resource
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.settings import QuotaKey
 
@@ -71,6 +72,27 @@ class Selection:
         """Whether a group's configs are meant. No restore changes them, but it names those that differ."""
         is_named = (Resource.GROUP, Pattern.LITERAL, name) in self.resources
         return "configs" in self.kinds and not self.principals and is_named
+
+    def meets(self, change: SingleChange) -> bool:
+        """Whether the change has touched something that is selected, even if that has been undone since."""
+        if self.everything and self.has_all_kinds() and not self.principals:
+            return True
+        return any(self._has_subject(kind, key) for kind, key in change.subjects)
+
+    def _has_subject(self, kind: str, key: Any) -> bool:
+        match kind, key:
+            case "acl", _:
+                return self.has_acls() and self.has_acl(key)
+            case "quota", _:
+                return self.has_entity(key)
+            case (("topic" | "partition"), name) | ("config", (ResourceType.TOPIC, name)):
+                return self.has_topic(name)
+            case "config", (ResourceType.GROUP, name) if self.has_group(name):
+                return True
+            case "config", (ResourceType.BROKER, name) if name in self.brokers:
+                return True
+            case _:
+                return kind == "config" and self.everything and self.has_topic("*")
 
     def has_entity(self, entity: QuotaKey) -> bool:
         return "quotas" in self.kinds and (

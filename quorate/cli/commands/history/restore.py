@@ -158,6 +158,13 @@ async def _check_known(
             "Names are exact, and a prefix needs --resource-pattern-type prefixed.\n"
             "--user selects quotas, and --principal ACLs",
         )
+    if change is not None and not selection.meets(change):
+        raise Refused(
+            "Nothing was restored, because the selectors match no part of this change.",
+            where=f"offset {change.offset}",
+            remedy="check the offset with `quorate history show`, or omit the selectors.\n"
+            "Names are exact, and a prefix needs --resource-pattern-type prefixed",
+        )
 
 
 def _rejected_steps(plan: Plan, results: list[Any]) -> list[ItemError]:

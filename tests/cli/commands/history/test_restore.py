@@ -284,6 +284,17 @@ def test_a_restore_can_be_repeated_although_it_has_removed_what_it_selects(do, c
     assert "a selector is unknown" in do(f"history restore --at {_now(do)} {selector} --yes", code=1).err
 
 
+def test_the_undo_of_a_change_fails_if_the_selectors_match_no_part_of_it(do):
+    do("topics create --topic touched,touched-too,untouched")
+    do("configs alter --topic touched,touched-too --add-config segment.ms=7000000")
+    line = f"history restore --change {do('history show --json').json()['changes'][-1]['offset']} --yes"
+
+    for selector in ("--topic untouched", "--cluster", "--broker-defaults", "--only acls"):
+        assert "match no part of this change" in do(f"{line} {selector}", code=1).err
+    assert do(f"{line} --topic touched").out.endswith("Made 1 change.\n")
+    assert "Nothing to restore" in do(f"{line} --topic touched").out
+
+
 def test_a_group_that_has_only_configs_is_known_and_they_are_named(do):
     at = _now(do)
     do("configs alter --group tuned --add-config consumer.session.timeout.ms=50000")
