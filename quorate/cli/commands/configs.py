@@ -50,6 +50,7 @@ from quorate.metadata.protocol.configs import (
     ListConfigResourcesRequest,
 )
 from quorate.metadata.reporting import Warn
+from quorate.network.failures import Failure, FailureKind
 from quorate.server.config.files import credential_warnings, read
 
 app = command_group("Describe and alter dynamic configs.")
@@ -232,11 +233,31 @@ async def _describe[Kept](
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
     for part in in_parts(elsewhere):
         take(await session.read(request(part)))
-    for entity in entities:
-        address = _address_of(entity, brokers)
-        if address is not None:
-            take(await session.client.call_at(address, request([entity]), session.timeout_ms))
+    nodes = {int(id): address for id, address in brokers.items()}
+
+    def node_request(id: int) -> DescribeConfigsRequest:
+        return request([_Entity(ResourceType.BROKER, str(id))])
+
+    if len(nodes) == 1:
+        ((id, address),) = nodes.items()
+        take(await session.client.call_at(address, node_request(id), session.timeout_ms))
+    else:  # one that does not respond must not delay or hide the others
+        for id, response in (await session.call_each(nodes, node_request)).items():
+            take(_as_response(id, response) if isinstance(response, Failure) else response)
     return [results[entity] for entity in entities]
+
+
+def _as_response(broker: int, failure: Failure) -> DescribeConfigsResponse:
+    """Reports a broker that cannot be reached as a timeout, as Kafka's admin client does."""
+    is_rejected = failure.kind is FailureKind.AUTHENTICATION_FAILED
+    result = DescribeConfigsResult(
+        error_code=ErrorCode.network_exception if is_rejected else ErrorCode.request_timed_out,
+        error_message=failure.text,
+        resource_type=ResourceType.BROKER,
+        resource_name=str(broker),
+        configs=(),
+    )
+    return DescribeConfigsResponse(results=(result,))
 
 
 def _address_of(entity: _Entity, brokers: dict[str, Any]) -> Any | None:
