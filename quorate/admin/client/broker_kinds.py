@@ -6,6 +6,7 @@ from typing import Final
 from quorate.admin.client.brokers import BrokerList
 from quorate.admin.client.session import Session
 from quorate.cluster.node_client import API_VERSIONS
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure
 
@@ -23,9 +24,13 @@ async def read_kinds(
     unknown = {id: address for id, address in addresses.items() if id not in kinds}
     for id, response in (await session.call_each(unknown, lambda _: API_VERSIONS)).items():
         if not isinstance(response, Failure):
-            has_produce = any(api.api_key == _PRODUCE for api in response.api_keys)
-            kinds[id] = "kafka" if has_produce else "lightweight"
+            kinds[id] = "kafka" if stores_messages(response) else "lightweight"
     return kinds
+
+
+def stores_messages(versions: ApiVersionsResponse) -> bool:
+    """Tells whether a Kafka broker has sent this response."""
+    return any(api.api_key == _PRODUCE for api in versions.api_keys)
 
 
 async def read_lightweight(

@@ -3,17 +3,24 @@
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
+import attrs
+
 from quorate.admin.client.acls import describe_acls
+from quorate.admin.client.broker_kinds import stores_messages
 from quorate.admin.client.configs import described, node_configs_request
 from quorate.admin.client.guardrails import REQUEST_ERRORS
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import node_names
 from quorate.cluster.log_leader import find_leader
+from quorate.cluster.node_client import API_VERSIONS
+from quorate.metadata.acls.filters import AclFilter
 from quorate.metadata.acls.permissions import Acl
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
+from quorate.metadata.records.features import ACL_NETWORKS_SINCE, METADATA_VERSION
 from quorate.network.addresses import Address
 from quorate.network.failures import Failure
-from quorate.procedures.access.verdicts import AccessCheck, Nodes, Right, Settings
+from quorate.procedures.access.verdicts import AccessCheck, HostMatching, Nodes, Right, Settings
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER, parse_super_users
 
 _CLASS: Final = "authorizer.class.name"
@@ -30,7 +37,8 @@ async def read_check(
     brokers = await reader.brokers()
     needs_controller = not brokers or any(right.is_forwarded for right in rights)
     nodes = Nodes(brokers, await reader.controller() if needs_controller else {})
-    acls = await _read_acls(session, reader.read, nodes, rights)
+    filters = dict.fromkeys(each for right in rights for each in right.acl_filters(principal))
+    acls = await _read_acls(session, reader.read, nodes, filters)
     session.reporter.warn(reader.warnings)
     return AccessCheck(principal, host, acls, nodes)
 
@@ -51,11 +59,24 @@ def settings_of(configs: Mapping[str, str | None] | None) -> Settings:
     )
 
 
+def host_matching_of(versions: ApiVersionsResponse | Failure) -> frozenset[HostMatching]:
+    """Infers from a node's APIs and features how it matches hosts. Kafka 4.4.0 and 4.4.1 report the same."""
+    if isinstance(versions, Failure):
+        return frozenset(HostMatching)
+    if not (versions.is_from_kafka_controller or stores_messages(versions)):
+        return frozenset({HostMatching.ANY_SPELLING})
+    levels = {feature.name: feature.max_version for feature in versions.supported_features}
+    if METADATA_VERSION not in levels:
+        return frozenset(HostMatching)
+    if levels[METADATA_VERSION] < ACL_NETWORKS_SINCE:
+        return frozenset({HostMatching.TEXT})
+    return frozenset({HostMatching.NETWORKS, HostMatching.ANY_SPELLING})
+
+
 async def _read_acls(
-    session: Session, read: Mapping[Address, Settings], nodes: Nodes, rights: Collection[Right]
+    session: Session, read: Mapping[Address, Settings], nodes: Nodes, filters: Collection[AclFilter]
 ) -> list[Acl]:
     classes = {node.authorizer for node in (*nodes.brokers.values(), *nodes.controllers.values())}
-    filters = dict.fromkeys(each.acl_filter for right in rights for each in right.alternatives)
     if "" not in classes:
         return await describe_acls(session.write, filters)
     # A node without an authorizer lists no ACLs.
@@ -110,6 +131,9 @@ class _SettingsReader:
             addresses, lambda id: node_configs_request(id, _CLASS, _SUPER_USERS, _ALLOW_EVERYONE)
         )
         settings = {id: settings_of(described(responses[id])) for id in sorted(responses)}
+        guarded = {id: addresses[id] for id, node in settings.items() if node.authorizer}
+        for id, versions in (await self._session.call_each(guarded, lambda _: API_VERSIONS)).items():
+            settings[id] = attrs.evolve(settings[id], host_matching=host_matching_of(versions))
         self.read |= {addresses[id]: node for id, node in settings.items()}
         unread = [id for id, node in settings.items() if node.authorizer is None]
         if failed := [id for id in unread if isinstance(responses[id], Failure)]:

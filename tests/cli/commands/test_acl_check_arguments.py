@@ -8,7 +8,7 @@ from quorate.cli.commands.acls import check as command
 from quorate.cli.terminal.acl_options import ResourceOptions
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.command_errors import WrongUsage
-from quorate.procedures.access.verdicts import AccessCheck, Nodes, Right, Settings
+from quorate.procedures.access.verdicts import AccessCheck, HostMatching, Nodes, Right, Settings
 from quorate.server.access.authorizer import STANDARD_AUTHORIZER
 
 
@@ -55,9 +55,17 @@ def test_the_missing_acl_has_the_host_as_kafkas_brokers_spell_it(host, printed):
 
 
 @pytest.mark.parametrize(
-    ("host", "count"), [("::1", 1), ("0:0:0:0:0:0:0:1", 0), ("2001:db8::/32", 0), ("*", 0)]
+    ("host", "matching", "count"),
+    [
+        ("::1", HostMatching.NETWORKS, 1),
+        ("::1", HostMatching.ANY_SPELLING, 0),
+        ("0:0:0:0:0:0:0:1", HostMatching.TEXT, 0),
+        ("2001:db8::/32", HostMatching.TEXT, 1),
+        ("2001:db8::/32", HostMatching.NETWORKS, 0),
+        ("*", HostMatching.TEXT, 0),
+    ],
 )
-def test_an_acl_that_kafka_ignores_for_its_spelling_gets_a_warning(host, count):
+def test_an_acl_whose_host_a_node_ignores_gets_a_warning(host, matching, count):
     acl = Acl(
         resource_type=Resource.TOPIC,
         resource_name="a",
@@ -67,14 +75,23 @@ def test_an_acl_that_kafka_ignores_for_its_spelling_gets_a_warning(host, count):
         operation=Operation.READ,
         permission_type=Permission.DENY,
     )
+    nodes = Nodes({1: Settings(host_matching=frozenset({matching}))}, {})
 
-    assert len(list(command._warnings(AccessCheck("User:bob", None, [acl], Nodes({}, {})), []))) == count
+    assert len(list(command._host_warnings(AccessCheck("User:bob", None, [acl], nodes)))) == count
 
 
 @pytest.mark.parametrize(
-    ("resource", "name", "count"), [(Resource.CLUSTER, "kafka-cluster", 1), (Resource.TOPIC, "a", 0)]
+    ("resource", "name", "lines"),
+    [
+        (
+            Resource.CLUSTER,
+            "kafka-cluster",
+            ["Delete on topic a, for DeleteTopics: allowed", "Delete on topic a, for DeleteRecords: denied"],
+        ),
+        (Resource.TOPIC, "a", ["Delete on topic a: allowed"]),
+    ],
 )
-def test_delete_on_the_cluster_gets_a_warning_about_a_topics_records(resource, name, count):
+def test_delete_on_the_cluster_does_not_allow_the_deletion_of_records(resource, name, lines):
     acl = Acl(
         resource_type=resource,
         resource_name=name,
@@ -84,9 +101,9 @@ def test_delete_on_the_cluster_gets_a_warning_about_a_topics_records(resource, n
         operation=Operation.DELETE,
         permission_type=Permission.ALLOW,
     )
-    nodes = Nodes({1: Settings(authorizer=STANDARD_AUTHORIZER, allow_if_no_acl=False)}, {})
-    check = AccessCheck("User:bob", None, [acl], nodes)
-    answer = check.answer(Right(Operation.DELETE, Resource.TOPIC, "a"))
+    settings = Settings(authorizer=STANDARD_AUTHORIZER, super_users=frozenset(), allow_if_no_acl=False)
+    check = AccessCheck("User:bob", None, [acl], Nodes({1: settings}, {}))
 
-    assert answer.verdict == "allowed"
-    assert len(list(command._deletion_warnings(check, [answer]))) == count
+    answers = check.answers(Right(Operation.DELETE, Resource.TOPIC, "a"))
+
+    assert [next(command._lines(answer)) for answer in answers] == lines

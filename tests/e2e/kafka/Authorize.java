@@ -20,6 +20,7 @@ import org.apache.kafka.metadata.authorizer.StandardAcl;
 import org.apache.kafka.metadata.authorizer.StandardAuthorizer;
 import org.apache.kafka.server.authorizer.Action;
 import org.apache.kafka.server.authorizer.AuthorizableRequestContext;
+import org.apache.kafka.server.authorizer.AuthorizationResult;
 
 /** Prints the decision of Kafka's StandardAuthorizer for each line of JSON on stdin. */
 public class Authorize {
@@ -61,7 +62,12 @@ public class Authorize {
             var resource = new ResourcePattern(
                 ResourceType.fromCode(code(question, "resource")), question.get("name").asText(), PatternType.LITERAL);
             var action = new Action(AclOperation.fromCode(code(question, "operation")), resource, 1, false, false);
-            return authorizer.authorize(context, List.of(action)).getFirst();
+            var result = authorizer.authorize(context, List.of(action)).getFirst();
+            // As KafkaApis does for InitProducerId.
+            if (action.operation() == AclOperation.IDEMPOTENT_WRITE && result == AuthorizationResult.DENIED) {
+                return authorizer.authorizeByResourceType(context, AclOperation.WRITE, ResourceType.TOPIC);
+            }
+            return result;
         }
     }
 

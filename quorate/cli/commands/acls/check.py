@@ -94,7 +94,7 @@ async def check_acls(
     session.printer.warn(value_warnings.for_principal("--principal", principal))
     session.printer.warn(dict.fromkeys(_mistakes(rights)))
     check = await read_check(session, principal, address, rights)
-    answers = [check.answer(right) for right in rights]
+    answers = [answer for right in rights for answer in check.answers(right)]
     _show(session, check, answers)
     verdicts = [answer.verdict for answer in answers if answer.verdict is not Verdict.ALLOWED]
     total = plural(len(answers), "operation")
@@ -145,7 +145,7 @@ def _show(session: CommandSession, check: AccessCheck, answers: Sequence[Answer]
     missing = [answer for answer in denied if answer.by_acls.cause is not Cause.ACL]
     history = list(dict.fromkeys(_history_command(check, answer) for answer in denied))
     additions = list(_add_commands(check, missing))
-    warnings = list(dict.fromkeys([*_warnings(check, missing), *_deletion_warnings(check, answers)]))
+    warnings = list(dict.fromkeys([*_host_warnings(check), *_warnings(check, missing)]))
     lines = [line for answer in answers for line in _lines(answer)]
     for title, commands in (("To find the change:", history), ("To add the missing ACLs:", additions)):
         lines += [f"\n{title}", *(f"  {command}" for command in commands)] if commands else []
@@ -181,26 +181,22 @@ def _add_commands(check: AccessCheck, missing: Sequence[Answer]) -> Iterator[str
     for target, names in operations.items():
         is_cluster = target.type is Resource.CLUSTER
         named = ["--cluster"] if is_cluster else [value_warnings.resource_option(target.type), target.name]
-        yield related("acls", "add", *grantee, "--operation", ",".join(names), *named)
+        yield related("acls", "add", *grantee, "--operation", ",".join(dict.fromkeys(names)), *named)
 
 
-def _deletion_warnings(check: AccessCheck, answers: Sequence[Answer]) -> Iterator[str]:
-    """Kafka accepts Delete on the cluster for DeleteTopics, but not for DeleteRecords."""
-    for right in (answer.right for answer in answers if answer.verdict is Verdict.ALLOWED):
-        if right.operation is Operation.DELETE and check.depends_on_cluster(right):
-            yield (
-                f"Delete on the cluster allows the deletion of {_resource_text(right)}, but not of its records. "
-                "Unless the principal is a super user, that needs Delete on the topic"
-            )
+def _host_warnings(check: AccessCheck) -> Iterator[str]:
+    own = {acl.host for acl in check.acls if acl.principal in (check.principal, WILDCARD_PRINCIPAL)}
+    ignored = sorted(filter(check.nodes.may_ignore, own))
+    if networks := [host for host in ignored if "/" in host]:
+        yield f"Kafka before 4.4 ignores the ACLs for the network {first_names(networks)}"
+    if hosts := [host for host in ignored if "/" not in host]:
+        yield (
+            f"Kafka up to 4.4.0 ignores the ACLs for the host {first_names(hosts)}. "
+            f"Add them again in Java's spelling, such as {java_spelling(hosts[0])}"
+        )
 
 
 def _warnings(check: AccessCheck, missing: Sequence[Answer]) -> Iterator[str]:
-    own = (acl for acl in check.acls if acl.principal in (check.principal, WILDCARD_PRINCIPAL))
-    if hosts := sorted({acl.host for acl in own if acl.host != java_spelling(acl.host)}):
-        yield (
-            f"the verdicts count the ACLs for the host {first_names(hosts)}, but Kafka's nodes up to 4.4 ignore "
-            f"them. Add them again in Java's spelling, such as {java_spelling(hosts[0])}"
-        )
     for answer in missing:
         if check.nodes.may_be_open and answer.by_acls.cause is Cause.DEFAULT:
             yield (
@@ -223,7 +219,8 @@ def _verdict_text(verdict: Verdict) -> str:
 
 def _lines(answer: Answer) -> Iterator[str]:
     right = answer.right
-    yield f"{operation_name(right.operation)} on {_resource_text(right)}: {_verdict_text(answer.verdict)}"
+    subject = _resource_text(right) + (f", for {answer.request}" if answer.request else "")
+    yield f"{operation_name(right.operation)} on {subject}: {_verdict_text(answer.verdict)}"
     if len(answer.rulings) == 1:
         yield from _reason_lines(answer.rulings[0].reason, "  ")
     else:
@@ -238,7 +235,7 @@ def _lines(answer: Answer) -> Iterator[str]:
 
 def _reason_lines(reason: Reason, indent: str) -> Iterator[str]:
     yield indent + reason.text
-    if reason.cause is Cause.HOST:
+    if reason.cause in (Cause.HOST, Cause.RELEASE):
         yield from (indent + acl_sentence(acl) for acl in reason.acls)
 
 
@@ -255,6 +252,7 @@ def _document(answer: Answer) -> dict[str, Any]:
         "resource_type": answer.right.resource.name,
         "resource_name": answer.right.name,
         "operation": answer.right.operation.name,
+        "request": answer.request and answer.request.value,
         "verdict": answer.verdict.value,
         "reasons": rulings,
         "acls_alone": _reason_document(answer.by_acls),
