@@ -115,6 +115,8 @@ def test_the_report_of_a_secured_cluster_is_complete_and_has_no_secret(tmp_path)
 
     assert set(states.values()) == {"complete"}
     _check_has_the_planted_keys(texts)
+    nodes = json.loads(texts["report.json"])["versions"]["nodes"]
+    assert [(node["id"], node["kind"]) for node in nodes] == [(1, "quorate"), (101, "quorate")]
 
 
 @pytest.mark.full
@@ -169,4 +171,6 @@ def test_the_report_of_kafkas_controllers_has_no_secret(tmp_path):
     assert set(states.values()) == {"complete"}
     _check_has_the_planted_keys(texts)
     assert "listener.name.other.ssl.key.password" in texts["history.json"]
-    assert at_controller_states["history"] == at_controller_states["configs-controller-1"] == "complete"
+    assert at_controller_states == states
+    nodes = json.loads(texts["report.json"])["versions"]["nodes"]
+    assert {node["release"] for node in nodes} == {VERSIONS[-1].rpartition(".")[0]}

@@ -8,13 +8,16 @@ import json
 import os
 import sys
 import zipfile
+from collections.abc import Container
 
+import attrs
 import pytest
 import trio
 import trio.testing
 
 from quorate.cli.commands.cluster.bug_report import archive, collection
 from quorate.cli.commands.cluster.bug_report.parts import Query, State, part_of
+from quorate.cli.terminal.exit_codes import EXIT_CODES
 from quorate.metadata.command_errors import Refused
 from tests.cli.commands.documented_json import check_documented
 from tests.rigs.commands import call_main
@@ -86,25 +89,63 @@ def test_other_configs_keep_their_values(name):
     assert _part(_configs(name, "SSL://host:1"))[1] == _configs(name, "SSL://host:1")
 
 
+def _registration(id, level, *markers):
+    features = {name: {"min": 1, "max": level} for name in ("metadata.version", *markers)}
+    return {"id": id, "supportedFeatures": features}
+
+
+_REGISTERED = {
+    "controllers": {"1": _registration(1, 33, "quorate.snapshot.format")},
+    "brokers": {"101": _registration(101, 21), "102": _registration(102, 99)},
+}
+
+
+@attrs.define
+class _Commands:
+    """Plays voter 1 at port 2, and brokers that have their ids as ports. The bootstrap server has port 1."""
+
+    brokers: range = range(101, 103)
+    silent: Container[int] = ()
+    is_at_kafka_controller: bool = False
+    lines: list[str] = attrs.Factory(list)
+
+    async def output_of(self, args):
+        self.lines.append(" ".join(args))
+        document = self._document(args, args[args.index("--bootstrap") + 1])
+        code = EXIT_CODES[document["error"]["kind"]] if "error" in document else 0
+        return code, json.dumps(document).encode(), b""
+
+    def _document(self, args, address):
+        needs_broker = "list" in args or ("configs" in args and address != "localhost:2")
+        if needs_broker and self.is_at_kafka_controller and address == "localhost:1":
+            return {"error": {"kind": "refused", "what": "This command needs a broker."}}
+        if "status" in args:
+            return {"nodes": [{"id": 1, "role": "voter", "address": "localhost:2"}]}
+        if "cat" in args:
+            return {"entries": [{"path": "/cluster", "value": _REGISTERED}]}
+        if "brokers" in args:
+            return {"brokers": [*map(self._broker, self.brokers)]}
+        if "--broker" in args:
+            ids = [*map(int, args[args.index("--broker") + 1].split(","))]
+            assert (address == "localhost:2") == (ids == [1])
+            return {"resources": [*map(self._resource, ids)]}
+        return {"warnings": []}
+
+    def _broker(self, id):
+        log_dirs = None if id in self.silent else []
+        return {"id": id, "host": "localhost", "port": id, "fenced": False, "log_dirs": log_dirs}
+
+    def _resource(self, id):
+        (resource,) = _configs("broker.rack", "east")["resources"]
+        failure = {"configs": [], "error": {"message": "No response"}} if id in self.silent else {}
+        return resource | {"name": str(id)} | failure
+
+
 @pytest.fixture
 def commands(monkeypatch):
-    """Plays a cluster with voter 1, and brokers 101 and 102. Returns the ids of the nodes that do not respond."""
-    silent = set()
-
-    async def output_of(args):
-        document = {"warnings": []}
-        if "status" in args:
-            document = {"nodes": [{"id": 1, "role": "voter", "address": "localhost:2"}]}
-        elif "list" in args:
-            document = {"brokers": [{"id": 101}, {"id": 102}]}
-        elif "--broker" in args:
-            ids = args[args.index("--broker") + 1].split(",")
-            assert args[args.index("--bootstrap") + 1] == ("localhost:2" if ids == ["1"] else "localhost:1")
-            document = _NO_RESPONSE if silent.intersection(ids) else _configs("broker.rack", "east")
-        return 3 if "error" in document else 0, json.dumps(document).encode(), b""
-
-    monkeypatch.setattr(collection, "_output_of", output_of)
-    return silent
+    commands = _Commands()
+    monkeypatch.setattr(collection, "_output_of", commands.output_of)
+    return commands
 
 
 def _report(file, *more):
@@ -127,16 +168,43 @@ def test_the_archive_has_each_part_and_the_printed_index(commands, tmp_path):
         assert json.loads(files.read("configs-controller-1.json")) == _configs("broker.rack", "east")
 
 
+def test_the_index_has_the_nodes_releases(commands, tmp_path):
+    nodes = _report(tmp_path / "r.zip", "--json").checked().json()["versions"]["nodes"]
+
+    assert [tuple(node.values()) for node in nodes] == [
+        ("controller", 1, "quorate", None),
+        ("broker", 101, "kafka", "3.9"),
+        ("broker", 102, "kafka", "newer than 4.4"),
+    ]
+
+
 def test_a_silent_broker_costs_only_its_own_configs(commands, tmp_path):
-    commands.add("102")
+    commands.silent = {102}
     report = _report(tmp_path / "r.zip", "--json").checked().json()
     text = _report(tmp_path / "text.zip").checked().out
 
     assert not report["complete"]
-    assert _incomplete(report) == {"configs-broker-102": ["No response"]}
-    assert "configs-broker-101.json" in [part["file"] for part in report["parts"]]
+    assert _incomplete(report) == {"configs-brokers-101-to-102": ["broker 102: No response"]}
     assert "The report is incomplete: 1 of its 11 parts" in text
     assert "names and addresses" in " ".join(text.split())
+
+
+def test_hundreds_of_silent_brokers_need_few_commands(commands, tmp_path):
+    commands.brokers = commands.silent = range(101, 401)
+    _report(tmp_path / "r.zip").checked()
+
+    assert len(commands.lines) == 16
+
+
+def test_at_a_kafka_controller_the_brokers_are_asked_with_their_own_settings(commands, tmp_path):
+    commands.is_at_kafka_controller, commands.silent = True, {101}
+    (own := tmp_path / "brokers.properties").write_text("security.protocol=SSL\n")
+    report = _report(tmp_path / "r.zip", "--json", "--broker-command-config", own).checked().json()
+
+    assert _incomplete(report) == {"configs-brokers-101-to-102": ["broker 101: No response"]}
+    at_brokers = [line for line in commands.lines if "--bootstrap localhost:102,localhost:101" in line]
+    assert len(at_brokers) == 4
+    assert all(f" --command-config {own}" in line for line in at_brokers)
 
 
 def test_a_controller_never_gets_the_credentials_of_the_brokers(commands, tmp_path, monkeypatch):
@@ -185,7 +253,7 @@ def test_a_command_that_hangs_floods_or_crashes_is_listed(script, gap, monkeypat
     clock = trio.testing.MockClock(autojump_threshold=0.1 if "pause" in script else float("inf"))
     files = archive.Archive()
     collector = collection.Collector(
-        archive=files, options={}, controller_options={}, settings_warnings=(), limit_s=60
+        archive=files, options={}, side_options={}, settings_warnings=(), limit_s=60
     )
 
     parts = trio.run(collector.collect, clock=clock)

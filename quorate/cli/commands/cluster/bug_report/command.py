@@ -65,7 +65,7 @@ async def _report(
     collector = Collector(
         archive=archive,
         options=options,
-        controller_options=_controller_options(options, session),
+        side_options=_side_options(options, session),
         settings_warnings=settings_warnings,
         limit_s=limit_s,
     )
@@ -78,6 +78,7 @@ async def _report(
             "quorate": importlib.metadata.version("quorate"),
             "python": platform.python_version(),
             "system": platform.platform(),
+            "nodes": collector.releases,
         },
         "parts": [part.document() for part in parts],
     }
@@ -105,11 +106,15 @@ def _connection_options(common: dict[str, Any]) -> dict[str, str]:
     return {option: str(value) for option, value in (values | files).items() if value is not None}
 
 
-def _controller_options(options: dict[str, str], session: CommandSession) -> dict[str, str] | None:
-    """Returns the options for a controller's address, or None if they would give it the brokers' credentials."""
-    if file := options.get(Side.CONTROLLERS.option):
-        return options | {"--command-config": file}
-    return None if session.has_own_settings(Side.CONTROLLERS) else options
+def _side_options(options: dict[str, str], session: CommandSession) -> dict[Side, dict[str, str]]:
+    """Returns the options for an address of each side, unless they would give it the other side's credentials."""
+    by_side = {}
+    for side in Side:
+        if file := options.get(side.option):
+            by_side[side] = options | {"--command-config": file}
+        elif not session.has_own_settings(side):
+            by_side[side] = options
+    return by_side
 
 
 async def _check_settings(printer: Printer, common: dict[str, Any]) -> tuple[CommandSession, set[str]]:

@@ -10,6 +10,7 @@ import attrs
 from quorate.admin.text.wording import plural
 from quorate.cli.commands.cluster.bug_report.redaction import redacted, without_urls
 from quorate.cli.terminal.exit_codes import TIMED_OUT, UNHEALTHY
+from quorate.network.sides import Side
 
 _WARNING: Final = "warning: "
 _MAX_GAPS: Final = 20
@@ -30,8 +31,8 @@ class Query:
 
     name: str
     line: str
-    controller: str | None = None
-    """The address of the controller to ask, instead of the bootstrap servers."""
+    at: tuple[Side, str] | None = None
+    """The side and the addresses of the nodes to ask, instead of the bootstrap servers."""
 
 
 @attrs.frozen
