@@ -1,13 +1,15 @@
 """Reads the log directories and the replica sizes that commands and the console show, and builds their JSON."""
 
 import itertools
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 import attrs
 
 from quorate.admin.client.broker_kinds import read_lightweight
+from quorate.admin.client.cluster_values import Selection, Topic
 from quorate.admin.client.reader import ClusterReader
+from quorate.admin.client.results import error_document
 from quorate.admin.client.session import Session
 from quorate.network.addresses import Address
 from quorate.procedures.replicas.disks import Disks, read_disks, read_volumes
@@ -35,6 +37,17 @@ async def data_brokers(session: Session, reader: ClusterReader, ids: Collection[
     return DataBrokers(
         {id: running[id] for id in running if id in with_data}, sorted(with_data - running.keys())
     )
+
+
+async def read_holders(reader: ClusterReader) -> set[int]:
+    """Returns the brokers that have replicas. A broker's list of brokers omits those without the client's listener."""
+    holders = set[int]()
+
+    async def visit(page: Sequence[Topic]) -> None:
+        holders.update(*(partition.replicas for topic in page for partition in topic.partitions))
+
+    await reader.scan(visit, Selection.ALL)
+    return holders
 
 
 async def read_log_dirs(session: Session, brokers: DataBrokers) -> dict[int, Disks]:
@@ -76,4 +89,5 @@ def log_dir_document(log_dir: LogDir) -> dict[str, Any]:
         "free_bytes": space and space.usable,
         "offline": log_dir.is_offline,
         "cordoned": log_dir.is_cordoned,
+        "error": error_document(log_dir.error, None),
     }

@@ -8,12 +8,14 @@ import pytest
 import trio
 
 from quorate.admin.client.brokers import BrokerList
+from quorate.admin.client.cluster_values import Fact, Gap, Selection
 from quorate.admin.client.node_state import BrokerProbe, NodeState
 from quorate.cli.commands.brokers import log_dirs
 from quorate.cli.commands.topics import sizes
 from quorate.cli.terminal.output import OutputFormat, Printer
 from quorate.console.disk_view import DiskView
 from quorate.metadata.command_errors import Refused
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import DescribeClusterBroker
 from quorate.metadata.protocol.log_dirs import DescribeLogDirsRequest
 from quorate.network.addresses import Address
@@ -36,6 +38,8 @@ class Brokers:
     volumes: dict[int, list[Volume]]
     lightweight: tuple[int, ...] = ()
     fenced: tuple[int, ...] = ()
+    unlisted: tuple[int, ...] = ()
+    gaps: tuple[Gap, ...] = ()
     timeout_ms: int = 1_000
     listed_replicas: list[int] = attrs.Factory(list)
     printer: Printer = attrs.Factory(lambda: Printer(OutputFormat.JSON))
@@ -50,8 +54,13 @@ class Brokers:
                 broker_id=id, host="host", port=id, rack=None, is_fenced=id in self.fenced
             )
             for id in self.volumes
+            if id not in self.unlisted
         }
         return BrokerList(by_id=by_id, has_fenced=True)
+
+    async def scan(self, visit, selection):
+        assert selection is Selection.ALL
+        await visit([SimpleNamespace(partitions=[SimpleNamespace(replicas=(*self.volumes,))])])
 
     async def unfenced_addresses(self):
         return (await self.brokers()).running
@@ -186,6 +195,29 @@ async def test_sizes_that_could_not_be_read_are_not_zero(capsys):
         assert f"lack replicas of broker {reason}" in output.err
     with pytest.raises(Refused, match="The sizes are unknown"):
         await sizes.show_sizes(brokers, broker=2)
+
+
+@pytest.mark.parametrize(
+    ("fields", "not_read"),
+    [({"unlisted": (2,)}, [2]), ({"gaps": (Gap(Fact.PARTITIONS, "some are hidden"),)}, [])],
+)
+async def test_sizes_are_incomplete_if_an_unlisted_broker_has_replicas_or_may_have(capsys, fields, not_read):
+    await sizes.show_sizes(Brokers({1: [ROOMY], 2: [ROOMY]}, **fields))
+
+    output = capsys.readouterr()
+    document = json.loads(output.out)
+    assert (document["complete"], [item["broker"] for item in document["not_read"]]) == (False, not_read)
+    assert "not listed" in output.err
+
+
+async def test_a_directory_that_its_broker_cannot_read_is_not_shown_as_online():
+    brokers = Brokers({1: [Volume(error=ErrorCode.unknown_server_error)]})
+
+    disks = await read_log_dirs(brokers, await data_brokers(brokers, brokers, [1]))
+
+    _, table = log_dirs.parts(disks)
+    assert table.rows[0][-1] == "unreadable (UNKNOWN_SERVER_ERROR)"
+    assert log_dirs.documents(disks[1])[0]["error"]["code"] == "UNKNOWN_SERVER_ERROR"
 
 
 async def test_describe_lists_each_directory_or_says_that_it_is_unknown():

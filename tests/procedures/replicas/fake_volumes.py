@@ -23,6 +23,7 @@ class Volume:
     """The topics whose replicas are here. The broker's first directory has all others."""
     is_offline: bool = False
     is_cordoned: bool = False
+    error: ErrorCode = ErrorCode.none
 
 
 def describe_volumes(
@@ -37,10 +38,8 @@ def describe_volumes(
     wanted = {(topic.topic, index) for topic in request.topics or () for index in topic.partitions}
 
     def result(volume: Volume) -> log_dirs.DescribeLogDirsResult:
-        if volume.is_offline:
-            return log_dirs.DescribeLogDirsResult(
-                log_dir=volume.path, error_code=ErrorCode.kafka_storage_error
-            )
+        if error := ErrorCode.kafka_storage_error if volume.is_offline else volume.error:
+            return log_dirs.DescribeLogDirsResult(log_dir=volume.path, error_code=error)
         held = [key for key in sizes if paths.get(key[0], volumes[0].path) == volume.path]
         used = volume.other_bytes + sum(sizes[key] for key in held)
         listed = by_topic([key for key in held if request.topics is None or key in wanted])

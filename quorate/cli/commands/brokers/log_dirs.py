@@ -30,6 +30,8 @@ def parts(disks: Mapping[int, Disks]) -> Iterator[str | Table]:
 
 def _row(broker: int, log_dir: LogDir) -> tuple[object, ...]:
     state = "offline" if log_dir.is_offline else "cordoned" if log_dir.is_cordoned else "online"
+    if log_dir.error:
+        state = f"unreadable ({log_dir.error.name.upper()})"
     if (space := log_dir.space) is None:
         return broker, log_dir.path, "unknown", "unknown", "unknown", state
     return (

@@ -6,16 +6,18 @@ from typing import Annotated, Final
 
 import typer
 
+from quorate.admin.client.cluster_values import Fact, Gap
 from quorate.admin.client.reader import ClusterReader
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import byte_size, node_names, plural
 from quorate.cli.terminal.command import CommandSession, cluster_command
 from quorate.metadata.command_errors import Refused
 from quorate.metadata.errors import ErrorCode
-from quorate.procedures.replicas.disk_report import Sizes, data_brokers, read_sizes
+from quorate.procedures.replicas.disk_report import Sizes, data_brokers, read_holders, read_sizes
 from quorate.procedures.replicas.largest import Size, Unit
 
 _DEFAULT_LIMIT: Final = 20
+_UNLISTED: Final = "it is not listed, so it has stopped or lacks the listener of --bootstrap"
 
 
 @cluster_command
@@ -51,12 +53,16 @@ async def show_sizes(
         )
     ids = listed.by_id.keys() if broker is None else {broker}
     sizes = await read_sizes(session, await data_brokers(session, reader, ids), by)
+    doubts = []
+    if broker is None and not listed.is_complete:
+        sizes.not_read |= dict.fromkeys(await read_holders(reader) - listed.by_id.keys(), _UNLISTED)
+        doubts = [
+            f"the sizes may lack a broker that is not listed: {gap.text}" for gap in _topic_gaps(reader)
+        ]
     reasons = [*_reasons(sizes.not_read)]
     if reasons and not sizes.answered:
         raise Refused("The sizes are unknown.", why="; ".join(reasons), remedy=_remedy(sizes))
-    warnings = [f"the sizes lack replicas of {reason}" for reason in reasons]
-    if broker is None and not listed.has_fenced:
-        warnings.append("this release does not list fenced brokers, so the sizes lack any replicas on them")
+    warnings = [f"the sizes lack replicas of {reason}" for reason in reasons] + doubts
     session.printer.warn(warnings)
     largest = sizes.totals.largest(limit)
     document = {
@@ -72,6 +78,10 @@ async def show_sizes(
     if ids and not sizes.answered:
         summary = "Lightweight brokers store no topic data."
     session.printer.show(document, _table(largest, by, sizes.totals.bytes), summary)
+
+
+def _topic_gaps(reader: ClusterReader) -> list[Gap]:
+    return [gap for gap in reader.gaps if gap.fact is Fact.PARTITIONS]
 
 
 def _reasons(not_read: Mapping[int, str]) -> Iterator[str]:
