@@ -8,6 +8,7 @@ goals               a drain, a replication factor or a balance, as the engine se
 racks               refuses incomplete rack information, and warns of unused or small racks
 planning            plans on a running cluster, within the `limits` of the confirmed plan
 fit, fit_reading    whether the copies fit on the receivers' disks
+lagging             the replicas that are catching up, and will take more space
 band, size_balance  the fills that a rebalance by size aims at, and who misses them; `size_reading` measures that
 progress            the remaining bytes and time
 log_dirs            compares the log directories of a plan file with those of the brokers

@@ -25,6 +25,7 @@ from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from quorate.network.cluster_client import NoResponse
 from quorate.procedures.replicas.checks import broker_names, partition_names
 from quorate.procedures.replicas.disks import Disks, read_cordons, read_disks
+from quorate.procedures.replicas.lagging import Lagging
 from quorate.procedures.replicas.unlisted import BrokerStatus, read_unlisted
 from quorate.procedures.replicas.view import Broker, Move, View
 
@@ -178,17 +179,18 @@ def shrinking_topics(moves: Iterable[Move]) -> set[str]:
     return {move.topic for move in moves if len(move.after) < len(move.before)}
 
 
-async def read_sizes(session: Session, moves: Iterable[Move]) -> dict[TopicPartition, int]:
+async def read_sizes(session: Session, moves: Iterable[Move], lagging: Lagging) -> dict[TopicPartition, int]:
     """Returns the size of the largest replica of each partition to be copied, where a broker tells it."""
     copied = [move for move in moves if move.receivers]
-    return source_sizes(copied, await _read_log_dirs(session, {id for move in copied for id in move.before}))
+    disks = await _read_log_dirs(session, {id for move in copied for id in move.before})
+    return source_sizes(copied, disks, lagging)
 
 
-async def read_lag(session: Session, moves: Iterable[Move]) -> int | None:
+async def read_lag(session: Session, moves: Iterable[Move], lagging: Lagging) -> int | None:
     """Returns the bytes that the new replicas of these moves still lack, or None if a size is unknown."""
     copied = [move for move in moves if move.receivers]
     disks = await _read_log_dirs(session, {id for move in copied for id in (*move.before, *move.after)})
-    sizes = source_sizes(copied, disks)
+    sizes = source_sizes(copied, disks, lagging)
     lag = 0
     for move in copied:
         for id in move.receivers:
@@ -203,16 +205,24 @@ async def _read_log_dirs(session: Session, brokers: set[int]) -> dict[int, Disks
     return await read_disks(session, {id: running[id] for id in brokers & running.keys()}, with_replicas=True)
 
 
-def source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[TopicPartition, int]:
+def source_sizes(
+    copied: Iterable[Move], disks: Mapping[int, Disks], lagging: Lagging
+) -> dict[TopicPartition, int]:
+    """Returns the size of each partition's largest replica, if one in the ISR has reported its size.
+
+    That need not be the leader, since each of them has all committed records. Any other replica may be empty.
+    """
     sizes: dict[TopicPartition, int] = {}
     for move in copied:
-        reported = [
-            disks[id].sizes[move.topic_partition]
+        partition = move.topic_partition
+        reported = {
+            id: disks[id].sizes[partition]
             for id in move.before
-            if id in disks and move.topic_partition in disks[id].sizes
-        ]
-        if reported:
-            sizes[move.topic_partition] = max(reported)
+            if id in disks and partition in disks[id].sizes
+        }
+        in_sync = lagging[partition].isr if partition in lagging else move.before
+        if reported.keys() & in_sync:
+            sizes[partition] = max(reported.values())
     return sizes
 
 

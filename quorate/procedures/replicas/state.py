@@ -100,7 +100,8 @@ class MoveState:
     @property
     def has_choices(self) -> bool:
         """Whether a resumed command needs options from this state."""
-        return self.receivers is not None or self.throttle is not None or self.allows_full_disks
+        has_overrides = self.allows_full_disks or not self.is_rack_aware
+        return self.receivers is not None or self.throttle is not None or has_overrides
 
     @property
     def has_changes(self) -> bool:

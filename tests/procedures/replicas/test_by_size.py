@@ -131,7 +131,7 @@ async def test_a_broker_of_an_unknown_fill_is_left_out_and_prevents_success(clus
 
 async def test_it_refuses_if_no_fill_is_known(cluster, autojump_clock):
     cluster.volumes = {id: [Volume()] for id in cluster.volumes}
-    with pytest.raises(Refused, match="The fill of no broker is known"):
+    with pytest.raises(Refused, match="Cannot tell how full"):
         await rebalance(cluster, dry_run=True)
 
 
@@ -142,6 +142,13 @@ async def test_a_plan_names_the_broker_that_to_leaves_empty(cluster, autojump_cl
     assert counts(cluster) == [9, 3, 3]
 
 
+async def test_a_plan_warns_that_identical_empty_disks_count_once(cluster, autojump_clock):
+    cluster.state.add_broker(4)
+    cluster.volumes[4] = [DISK, attrs.evolve(DISK, path="/other")]
+    await rebalance(cluster, dry_run=True, to="2,3")
+    assert sum("directories of broker 4 report the same space" in text for text in cluster.warnings) == 1
+
+
 def test_the_verdict_speaks_of_every_broker_only_if_all_are_known_to_be_in_the_band():
     even = Balance(mean=0.5, outliers=[], left_out=[])
     assert balance_lines(even, is_forecast=False) == [
@@ -149,6 +156,7 @@ def test_the_verdict_speaks_of_every_broker_only_if_all_are_known_to_be_in_the_b
     ]
     silent = attrs.evolve(even, outliers=[Outlier(broker=3, fill=None, why="it is not running")])
     assert balance_lines(silent, is_forecast=False) == [
-        "The band is within 5 points of the mean fill, 50.0 %.",
-        "Broker 3 is left out, because its fill is unknown: it is not running.",
+        "The mean fill is 50.0 %, so the band is 45.0 % to 55.0 %.",
+        "Broker 3 is left out, because its fill is unknown.",
+        "  It is not running.",
     ]

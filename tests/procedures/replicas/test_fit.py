@@ -15,10 +15,11 @@ from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
 from quorate.procedures.replicas.fit import Capacity, NoRoom
 from quorate.procedures.replicas.goals import Drain, Factor, Rebalance
 from quorate.procedures.replicas.reading import read_cluster
+from quorate.procedures.replicas.requests import reassign
 from quorate.procedures.replicas.view import Move
 from quorate.procedures.replicas.volumes import LogDir, Space, Storage
 from tests.cli.commands.documented_json import check_documented
-from tests.controller.cluster_state import ClusterState
+from tests.controller.cluster_state import ClusterState, directory
 from tests.procedures.replicas.fake_volumes import Volume
 from tests.procedures.replicas.rig import REPLICA_BYTES, Killed, LaggingCluster
 
@@ -93,9 +94,7 @@ async def test_a_plan_must_leave_five_percent_free(autojump_clock, make, goal, c
     for options in ({"dry_run": True}, {"yes": False}, {"throttle": 100, "batch_size": 1}):
         with pytest.raises(NoRoom, match="The plan does not fit") as refusal:
             await run(cluster, goal, **options)
-        assert (
-            refusal.value.why == "broker 2 would get 1.4 KiB, which is 1 B more than fits if 5 % stays free"
-        )
+        assert refusal.value.why == "broker 2 would get 1.4 KiB and needs 1 B more space to keep 5 % free"
         assert "--allow-full-disks" in refusal.value.remedy
     assert (replicas(cluster), cluster.configs(), cluster.state_file.exists()) == ([(1,), (1,)], {}, False)
 
@@ -187,7 +186,7 @@ async def test_a_batch_must_fit_the_fullest_directory(autojump_clock, make):
     cluster = make([[1], [1]], with_room(5_000), with_room(REPLICA_BYTES, path="/small"))
     await run(cluster, dry_run=True)
     assert "will stop before its first batch" in disk_warnings(cluster)[0]
-    with pytest.raises(NoRoom, match="700 B more than fits in its fullest uncordoned log directory"):
+    with pytest.raises(NoRoom, match="700 B more space in its fullest uncordoned log directory"):
         await run(cluster)
     assert replicas(cluster) == [(1,), (1,)]
     await run(cluster, batch_size=1)
@@ -208,7 +207,7 @@ async def test_two_directories_on_one_volume_count_once(autojump_clock, make):
     volumes = with_room(1_100, topics="a"), with_room(1_100, path="/other", topics="b")
     cluster = make([[1], [2]], *volumes)
     cluster.state.add_topic("b", [2])
-    with pytest.raises(NoRoom, match="300 B more than fits"):
+    with pytest.raises(NoRoom, match="300 B more space"):
         await run(cluster, dry_run=True)
     cluster.volumes[2] = [volumes[0], with_room(1_000, path="/other", topics="b")]
     await run(cluster, dry_run=True)
@@ -217,13 +216,134 @@ async def test_two_directories_on_one_volume_count_once(autojump_clock, make):
 async def test_the_identical_empty_disks_of_a_new_broker_give_a_warning(autojump_clock, make):
     cluster = make([[1], [1]], with_room(REPLICA_BYTES), with_room(REPLICA_BYTES, path="/other"))
     await run(cluster, dry_run=True, batch_size=1)
-    (warning,) = disk_warnings(cluster)
-    assert warning.endswith("The replicas fit if they are separate disks")
+    needs_disks, counted_once = disk_warnings(cluster)
+    assert needs_disks == "the new replicas fit on broker 2 only if it has several disks"
+    assert "they count as one volume" in counted_once
     with pytest.raises(NoRoom, match="next batch"):
         await run(cluster)
     cluster.volumes[2] = [with_room(REPLICA_BYTES - 1, path=path) for path in ("/first", "/second")]
-    with pytest.raises(NoRoom, match="2 B more than fits"):
+    with pytest.raises(NoRoom, match="2 B more space"):
         await run(cluster, dry_run=True)
+
+
+async def test_identical_empty_disks_get_a_warning_also_if_one_has_room(autojump_clock, make):
+    cluster = make([[1]], with_room(5_000), with_room(5_000, path="/other"))
+    await run(cluster, dry_run=True)
+    (warning,) = disk_warnings(cluster)
+    assert "they count as one volume" in warning
+
+
+async def test_the_missing_space_includes_the_reserve_that_is_in_use(autojump_clock, make):
+    cluster = make([[1]], with_room(-200))
+    with pytest.raises(NoRoom, match="would get 700 B and needs 900 B more space"):
+        await run(cluster, dry_run=True)
+
+
+async def start_other_move(cluster):
+    """Starts to move b-0 from broker 3 to broker 2, which has copied 100 bytes and gets no further."""
+    cluster.polls_per_copy = 10**9
+    cluster.replica_sizes[2, "b"] = 100
+    await reassign(cluster, {("b", 0): (2,)})
+
+
+async def start_to_catch_up(cluster):
+    cluster.replica_sizes[2, "b"] = 100
+    cluster.change("b", replicas=(3, 2), isr=(3,), directories=(directory(3), directory(2)))
+
+
+@pytest.fixture
+def make_with_b(make):
+    def make_cluster(partitions, *receiver):
+        cluster = make(partitions, *receiver)
+        cluster.state.add_broker(3)
+        cluster.state.add_topic("b", [3])
+        return cluster
+
+    return make_cluster
+
+
+@pytest.mark.parametrize("start_copy", [start_other_move, start_to_catch_up])
+async def test_a_plan_counts_what_the_receiver_has_yet_to_copy(autojump_clock, make_with_b, start_copy):
+    cluster = make_with_b([[1]], with_room(2 * REPLICA_BYTES - 1))
+    await start_copy(cluster)
+    with pytest.raises(NoRoom, match="700 B, besides 600 B that it is still copying, and needs 1 B more"):
+        await run(cluster, to="2", additional=True)
+
+    cluster.volumes[2] = [with_room(2 * REPLICA_BYTES)]
+    await run(cluster, to="2", additional=True, dry_run=True)
+    assert cluster.shown[-1]["disks"][1]["used_bytes_after"] == 9_500
+    assert not disk_warnings(cluster)
+
+
+async def test_a_batch_counts_a_move_that_began_after_the_plan(autojump_clock, make_with_b):
+    cluster = make_with_b([[1], [1]], with_room(3 * REPLICA_BYTES - 1))
+
+    def start_after_first_batch(_request):
+        if replicas(cluster) == [(2,), (1,)]:
+            cluster.before_request, cluster.polls_per_copy = lambda _: None, 10**9
+            directories = (directory(2), directory(3))
+            cluster.change(
+                "b", replicas=(2, 3), adding_replicas=(2,), removing_replicas=(3,), directories=directories
+            )
+
+    cluster.before_request = start_after_first_batch
+    with trio.fail_after(1_000), pytest.raises(NoRoom, match="next batch"):
+        await run(cluster, to="2", batch_size=1)
+    assert replicas(cluster) == [(2,), (1,)]
+
+
+async def test_a_batch_counts_a_lagging_replica_in_its_own_directory(autojump_clock, make_with_b):
+    first = with_room(REPLICA_BYTES)
+    cluster = make_with_b([[1]], first, with_room(2 * REPLICA_BYTES - 1, path="/other", topics="b"))
+    await start_to_catch_up(cluster)
+    with pytest.raises(NoRoom, match="1 B more space in its fullest"):
+        await run(cluster, to="2")
+    cluster.volumes[2] = [first, with_room(5_000, path="/other", topics="b")]
+    await run(cluster, to="2")
+    assert replicas(cluster) == [(2,)]
+
+
+async def test_the_own_batch_of_an_interrupted_move_counts_once(autojump_clock, make):
+    cluster = make([[1], [1]], with_room(2 * REPLICA_BYTES))
+    cluster.polls_per_copy, cluster.copied_bytes = 10**9, lambda: 100
+    once_a_batch_starts(cluster, kill)
+    with pytest.raises(Killed):
+        await run(cluster, batch_size=1)
+    await run(cluster, dry_run=True)
+    assert cluster.shown[-1]["disks"][1]["used_bytes_after"] == 9_500
+
+    cluster.polls_per_copy = 3
+    await run(cluster)
+    assert (replicas(cluster), disk_warnings(cluster)) == ([(2,), (2,)], [])
+
+
+async def test_a_running_copy_of_an_unknown_size_gives_a_warning(autojump_clock, make_with_b):
+    cluster = make_with_b([[1]], with_room(5_000))
+    await start_to_catch_up(cluster)
+    cluster.volumes[3] = [Volume(is_offline=True)]
+    await run(cluster, to="2", dry_run=True)
+    assert "still copying other replicas" in " ".join(disk_warnings(cluster))
+
+
+@pytest.mark.parametrize(("isr", "size"), [((3, 1), 100), ((3,), None)])
+async def test_without_the_leader_only_a_follower_in_the_isr_tells_the_size(
+    autojump_clock, make_with_b, isr, size
+):
+    cluster = make_with_b([[1]], with_room(5_000))
+    cluster.change("a", replicas=(3, 1), isr=isr, leader=3, directories=(directory(3), directory(1)))
+    cluster.replica_sizes[1, "a"] = 100
+    cluster.volumes[3] = [Volume(is_offline=True)]
+    await run(cluster, to="2", dry_run=True)
+    assert cluster.shown[-1]["bytes"] == size
+    assert ("could not be read" in " ".join(cluster.warnings)) == (size is None)
+
+
+async def test_a_move_that_stops_for_space_keeps_ignoring_the_racks(autojump_clock, make):
+    cluster = make([[1], [1]], with_room(5_000))
+    once_a_batch_starts(cluster, lambda: cluster.volumes.update({2: [with_room(REPLICA_BYTES)]}))
+    with pytest.raises(NoRoom, match="next batch"):
+        await run(cluster, disable_rack_aware=True, batch_size=1)
+    assert json.loads(cluster.state_file.read_text())["is_rack_aware"] is False
 
 
 class Swap(Rebalance):
