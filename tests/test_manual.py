@@ -55,7 +55,7 @@ _SEARCHES: Final = {
     "change retention": "daily-tasks.html#.*retention",
     "under replicated partitions": "#.*under-?replicated",
     "protect topic": "guardrails.html#protect",
-    "static quorum": "mixed-quorum-reference.html#static-quorum",
+    "static quorum": "static-quorums.html",
     "how do I remove a broker?": "#.*decommission.*broker",
     "increase partitions": "daily-tasks.html#.*partitions",
     "rotating certificates": "certificates.html",

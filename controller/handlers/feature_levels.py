@@ -156,7 +156,7 @@ def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, in
             "Only a Kafka controller of release 4.1 or newer can upgrade a static quorum, and the leader runs Quorate. "
             "If no voter runs Kafka, return one with `quorate storage hand-back`. Let it lead with "
             "`quorate quorum move-leader`, and repeat this request "
-            "(docs/replace-controllers.md#upgrade-to-a-dynamic-quorum).",
+            "(docs/static-quorums.md#upgrade-to-a-dynamic-quorum).",
         )
     if name == KRAFT_VERSION and level < current:
         _reject(

@@ -25,7 +25,7 @@ _UNFINISHED_MIGRATION: Final = (MigrationState.PRE_MIGRATION, MigrationState.MIG
 COMBINED_MODE_REMEDY: Final = (
     "give the controller an unused id and its own address (--node-id and --address). Before it can vote, a static "
     "quorum needs Kafka 4.1 or newer and the upgrade to kraft.version 1, which cannot be undone. See "
-    "docs/replace-controllers.md#nodes-in-combined-mode"
+    "docs/combined-mode.md"
 )
 
 

@@ -40,7 +40,7 @@ class Authorizer(Protocol):
 
     Set `authorizer.class.name` to your class, such as `our_rules:ReadOnly`. At startup, a node instantiates the class
     without arguments and passes its configuration to the optional `configure` method. For the limits on time and
-    threads, see docs/security-reference.md.
+    threads, see docs/plug-ins.md.
 
     Example::
 

@@ -111,7 +111,7 @@ def running_report(
     if history.is_static:
         reason = (
             "is in a static quorum, which an empty voter rejoins once it has a leader "
-            "(docs/mixed-quorum-reference.md)"
+            "(docs/static-quorums.md)"
         )
         return attrs.evolve(report, state=State.VETO, reason=reason, is_static_voter=True)
     if not history.sets:

@@ -250,7 +250,7 @@ def _cannot_change_now(core: CoreState, own: VoterChange | None = None) -> Rejec
     if core.log.voters.kraft_version < 1:
         why = (
             "The voters are static (kraft.version 0): they are listed in controller.quorum.voters of each node. "
-            "To change them, upgrade the quorum first (docs/replace-controllers.md#upgrade-to-a-dynamic-quorum)."
+            "To change them, upgrade the quorum first (docs/static-quorums.md#upgrade-to-a-dynamic-quorum)."
         )
         return ErrorCode.unsupported_version, why
     if core.log.voters.last_offset >= (core.high_watermark or 0):

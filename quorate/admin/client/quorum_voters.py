@@ -32,7 +32,7 @@ _RETRIABLE: Final = frozenset(
 )
 _MAKE_DYNAMIC: Final = (
     "first run `quorate features upgrade --feature kraft.version=1`\n"
-    "while a Kafka controller of 4.1 or later leads (docs/replace-controllers.md)"
+    "while a Kafka controller of 4.1 or later leads (docs/static-quorums.md)"
 )
 _PROBE_TIMEOUT_MS: Final = 2_000
 _UNKNOWN_ID: Final = -1

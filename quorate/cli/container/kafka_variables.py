@@ -270,7 +270,7 @@ def _unsupported(
             origin=texts["process.roles"].origin,
             key="process.roles",
             why="It must be controller. This image stores no messages: run the brokers from Kafka's image. "
-            "For an existing node with both roles, see docs/replace-controllers.md#nodes-in-combined-mode.",
+            "For an existing node with both roles, see docs/combined-mode.md.",
         )
     known_keys = ControllerConfig.known_keys()
     for name, value in kafka_variables(environment).items():

@@ -124,7 +124,7 @@ def poll_lost_log(core: CoreState) -> None:
             "is a static voter with a new directory, and does not vote until it has caught up with a leader. Start "
             "all other voters. If the quorum has kraft.version 1, format an empty directory instead. If the cluster "
             "has never had a leader, stop all controllers at once, and format empty directories for them "
-            "(docs/mixed-quorum-reference.md#a-static-voter-that-lost-its-disk)"
+            "(docs/static-quorums.md#a-static-voter-that-lost-its-disk)"
         )
     elif not core.log.voters.static:
         core.warn_once(

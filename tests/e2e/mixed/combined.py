@@ -1,4 +1,4 @@
-"""From three nodes in combined mode to Quorate's controllers and back, by docs/replace-controllers.md."""
+"""From three nodes in combined mode to Quorate's controllers and back, by docs/combined-mode.md."""
 
 import pathlib
 from typing import Final

@@ -1,4 +1,4 @@
-"""Quorate voters in a static quorum of Apache Kafka, by docs/mixed-quorum-reference.md."""
+"""Quorate voters in a static quorum of Apache Kafka, by docs/static-quorums.md."""
 
 import pathlib
 import shutil
