@@ -22,7 +22,7 @@ from tests.rigs.waiting import wait_until
 
 PATIENCE_S: Final = 900.0
 """On the host's clock. Under emulation, on a busy host, slowness must not look like a fault."""
-FILE_SYSTEM_BYTES: Final = 320 << 20
+FILE_SYSTEM_BYTES: Final = 512 << 20
 """The data disk is one block longer, for the guest's reports."""
 ICOUNT: Final = "shift=1"
 """An instruction takes 2 ns on the guest's clock."""
