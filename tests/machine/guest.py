@@ -259,7 +259,7 @@ def saved_state(disks: Disks, *, with_quorate: bool = True) -> Path:
             guest.call(inside.preload, modules)
             guest.save(folder / "state")
 
-    inputs = (disks.system.name, _LIBRARIES, ICOUNT, Path(inside.__file__).read_text())
+    inputs = (disks.system.name, _LIBRARIES, ICOUNT, FILE_SYSTEM_BYTES, Path(inside.__file__).read_text())
     state = kept("booted", inputs, lambda folder: save(folder, None, "true", _LIBRARIES.split())) / "state"
     if not with_quorate:
         return state
