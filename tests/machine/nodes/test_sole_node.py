@@ -69,7 +69,7 @@ def test_a_node_keeps_its_writes_and_backups_on_each_replayed_disk(
     summary(f"{role} on {file_system}, {len(recording.intervals)} flushes; replayed disks: {counts}")
 
 
-@pytest.mark.parametrize(("role", "file_system"), zip(ROLES, replay.FILE_SYSTEMS, strict=True))
+@pytest.mark.parametrize(("role", "file_system"), [("controller", "ext4"), ("zookeeper", "xfs")])
 def test_a_node_keeps_its_writes_and_backups_when_qemu_is_killed(disks, tmp_path, summary, role, file_system):
     """Each boot goes on with the disk that the cut before it has left."""
     disk, reports, judge = tmp_path / "data.img", [], SoleNodeJudge(role, tmp_path)
