@@ -87,7 +87,7 @@ class BootstrapWarnings:
                 "outdated bootstrap voters",
                 f"{VOTERS_KEY} of controller {config.node_id} lacks voter {listed(unlisted_ids)}. If the listed "
                 "controllers lose their disks, they create a second cluster beside this one. List all voters or "
-                "remove the setting, and restart the controller (docs/deploy.md).",
+                "remove the setting, and restart the controller (docs/bootstrapping.md).",
             )
 
     def findings(self, now_ms: int, *, log_age_ms: int, has_brokers: bool) -> Iterator[HealthProblem]:
@@ -97,7 +97,7 @@ class BootstrapWarnings:
                 f"Controller {self._config.node_id} can still bootstrap a quorum with a configured cluster id. If all "
                 "controllers lose their disks, brokers may follow a new, empty quorum and lose their topics. Once the "
                 f"quorum has formed, remove {CLUSTER_ID_KEY} or {VOTERS_KEY}, and restart the controllers in turn "
-                "(docs/deploy.md).",
+                "(docs/bootstrapping.md).",
             )
         elif self._would_repeat_default_id():
             yield HealthProblem(

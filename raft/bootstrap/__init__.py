@@ -1,4 +1,4 @@
-"""Bootstraps a quorum from empty directories, without `storage format` (docs/deploy.md).
+"""Bootstraps a quorum from empty directories, without `storage format` (docs/bootstrapping.md).
 
 rules      who may create a quorum, and which quorum an empty node joins; shared by controllers and the ensemble
 reports    a controller's bootstrap settings, and what it tells its peers

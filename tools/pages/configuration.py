@@ -251,7 +251,7 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     "controller.quorum.bootstrap.servers": "Addresses of some controllers, through which the quorum is found.",
     "controller.quorum.voters": (
         "The voters, as `id@host:port`. After `storage format`, the first start joins their quorum, or creates a "
-        "dynamic one if all are empty. They are also the default bootstrap servers (docs/deploy.md)."
+        "dynamic one if all are empty. They are also the default bootstrap servers (docs/bootstrapping.md)."
     ),
     "controller.quorum.election.backoff.max.ms": "Longest wait after a lost election.",
     "controller.quorum.election.timeout.ms": (

@@ -1,4 +1,4 @@
-"""All controllers lose their disks and bootstrap again, beside real Kafka brokers (docs/deploy.md).
+"""All controllers lose their disks and bootstrap again, beside real Kafka brokers (docs/bootstrapping.md).
 
 The bootstrap settings stay on throughout, also during the recovery.
 """

@@ -1,7 +1,10 @@
-"""`quorate demo --kafka`, as a user runs it."""
+"""`quorate demo --kafka`, as the README prints it."""
+
+import re
 
 import pytest
 
+from tests import ROOT
 from tests.e2e.conftest import needs
 from tests.rigs.commands import quorate
 
@@ -13,7 +16,8 @@ def test_demo_swaps_all_voters_rolls_back_and_loses_nothing(tmp_path):
     needs("mvn")
     users_flags = f"-javaagent:jmx_prometheus_javaagent.jar=127.0.0.1:7071:{tmp_path}/rules.yml"
     environment = {"TMPDIR": str(tmp_path), "KAFKA_OPTS": users_flags}
-    done = quorate("demo", "--kafka", "4.4.0", env=environment, within_s=1800)
+    (printed,) = re.findall(r"^    quorate (demo --kafka .*)", (ROOT / "README.md").read_text(), re.MULTILINE)
+    done = quorate(*printed.split(), env=environment, within_s=1800)
 
     assert done.code == 0, done.out + done.err
     assert (done.out.count("runs Quorate."), done.out.count("runs Kafka again.")) == (3, 3)
