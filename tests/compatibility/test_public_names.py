@@ -31,10 +31,18 @@ def test_type_checkers_see_the_public_names_and_no_others():
     assert seen == {name: getattr(quorate, name).__module__ for name in quorate.__all__}
 
 
-def test_the_manual_has_every_public_name():
+def test_the_manual_has_every_public_name_and_argument():
     manual = (ROOT / "docs" / "python-api.md").read_text()
+    sections = dict(re.findall(r"^### quorate\.(\w+)\n((?:(?!##).*\n)*)", manual, re.MULTILINE))
+    # The last public word of a promise is a class, an attribute, a method, an argument or a base class.
+    named = (re.findall(r"\b[A-Za-z]\w*", promise.partition("=")[0]) for promise in RECORDED)
+    expected = {(words[0], words[-1]) for words in named if words[0] != words[-1] != "Exception"}
 
-    assert [name for name in quorate.__all__ if not re.search(rf"`(quorate\.)?{name}\b", manual)] == []
+    assert sections.keys() == set(quorate.__all__)
+    assert ("Coordinator", "close_timeout") in expected
+    assert {
+        (owner, name) for owner, name in expected if not re.search(rf"[`.]{name}\b", sections[owner])
+    } == set()
 
 
 _IMPORTING = """

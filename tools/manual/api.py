@@ -1,21 +1,18 @@
-"""A Sphinx extension that expands the names in docs/python-api.md into their docstrings.
+"""A Sphinx extension that lets autodoc describe the names of docs/python-api.md.
 
-In the repository, that page is a list of links with summaries. On the site, autodoc replaces each item.
+Unlike the Markdown page, it shows the types, and gives each method an anchor.
 """
 
 import inspect
-import pkgutil
 import re
-from typing import Final
 
 from sphinx.application import Sphinx
 
-_ITEM: Final = re.compile(r"^- \[`(quorate\.[\w.]+)`\]\(.*$", re.MULTILINE)
+from tools.pages import python_api
 
 
-def _directive(item: re.Match[str]) -> str:
-    name = item[1]
-    documented = pkgutil.resolve_name(":".join(name.rsplit(".", 1)))
+def _directive(name: str) -> str:
+    documented = python_api.resolve(name)
     if not inspect.isclass(documented):
         lines = [f".. autofunction:: {name}"]
     elif issubclass(documented, BaseException):
@@ -31,7 +28,7 @@ def _directive(item: re.Match[str]) -> str:
 
 def _expand(app: Sphinx, docname: str, source: list[str]) -> None:
     if docname == "docs/python-api":
-        source[0] = "```{highlight} python\n```\n\n" + _ITEM.sub(_directive, source[0])
+        source[0] = "```{highlight} python\n```\n\n" + python_api.page(_directive)
 
 
 def _link_guides(app: Sphinx, kind: str, name: str, value: object, options: object, lines: list[str]) -> None:

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from tools.pages import alerts, apis, commands, configuration, metrics, transitions, zoo_cfg
+from tools.pages import alerts, apis, commands, configuration, metrics, python_api, transitions, zoo_cfg
 
 Generators = Mapping[pathlib.Path, Callable[[], str]]
 
@@ -19,6 +19,7 @@ PAGES: Final[Mapping[str, Generators]] = {
         configuration.REFERENCE: configuration.reference,
     },
     "metrics": {metrics.PAGE: metrics.page},
+    "python_api": {python_api.PAGE: python_api.page},
     "transitions": {transitions.PAGE: transitions.page},
     "zoo_cfg": {zoo_cfg.PAGE: zoo_cfg.page},
 }
