@@ -2,6 +2,8 @@
 
 Its disks are the root (`/dev/vda`), the data disk (`vdb`), Quorate's source (`vdc`), and one on which files are
 exchanged with the host (`vdd`). The end of a `with` block kills QEMU, which is a power cut for the guest.
+
+The guest does not randomize its address spaces, because QEMU would translate each new process's code again.
 """
 
 import contextlib
@@ -218,7 +220,7 @@ def booted(
     if not overlay.exists():
         run("qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", disks.system / "root.img", overlay)
     drives = [drive(overlay, kind="qcow2"), drive(_blank_disk(scratch)), *drives]
-    options = ["-m", memory, "-icount", icount, "-append", f"{_KERNEL_OPTIONS} rw"]
+    options = ["-m", memory, "-icount", icount, "-append", f"{_KERNEL_OPTIONS} rw norandmaps"]
     with contextlib.closing(Guest(disks, scratch, drives, options)) as guest:
         guest.resume()
         guest.until("ready")
@@ -275,6 +277,7 @@ def restored(disks: Disks, scratch: Path, data: str, *, with_quorate: bool = Tru
     Without Quorate, it can only run shell commands.
     """
     with _without_init(disks, scratch, data, saved_state(disks, with_quorate=with_quorate)) as guest:
+        guest.check("echo 0 > /proc/sys/kernel/randomize_va_space")
         if with_quorate:
             _put_code(guest)
         yield guest

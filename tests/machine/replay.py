@@ -59,6 +59,7 @@ class Recording:
     intervals: tuple[Interval, ...]
     result: Any
     """What the job has returned."""
+    file_system: str = "auto"
 
     @property
     def reports(self) -> tuple[Report, ...]:
@@ -74,7 +75,7 @@ class Crash:
     folder: Path
     """A test may change it. The next crash replaces it."""
     digest: str
-    """Of the names and contents. Many cuts leave the same files, which need only one start of a node."""
+    """Of the names, owners, modes and contents. Many cuts leave the same files, which need only one judgement."""
 
     def values(self, kind: str) -> list[Any]:
         return [value for reported, value in self.reports if reported == kind]
@@ -114,7 +115,7 @@ def record(
         guest.check(f"sync --file-system {DATA} && sync {DATA_DISK}")
         guest.call(inside.report, _BEGIN)
         result = guest.call(job, *arguments)
-    return Recording(empty, tuple(read_intervals(log)), result)
+    return Recording(empty, tuple(read_intervals(log)), result, file_system)
 
 
 def read_intervals(log: Path) -> Iterator[Interval]:
@@ -200,11 +201,12 @@ def crashes(disks: Disks, recording: Recording, cuts: Sequence[Cut]) -> Iterator
     """Lets the guest's kernel recover the disk of each cut, and yields its files. Close the iterator to stop early."""
     scratch = recording.empty_disk.parent
     disk, folder = scratch / "crashed.img", scratch / "recovered"
+    mount = f"mount -t {recording.file_system} -o ro {DATA_DISK} {DATA}"
     run("cp", "--sparse=always", recording.empty_disk, disk)
     with restored(disks, scratch, drive(disk), with_quorate=False) as guest:
         for cut in crashed_disks(recording, cuts, disk):
             shutil.rmtree(folder, ignore_errors=True)
-            guest.get(DATA, folder, before=f"mount -o ro {DATA_DISK} {DATA}", after=f"umount {DATA}")
+            guest.get(DATA, folder, before=mount, after=f"umount {DATA}")
             reports = recording.intervals[cut.interval].reports
             yield Crash(cut, reports, folder, _digest(folder))
 
@@ -212,7 +214,8 @@ def crashes(disks: Disks, recording: Recording, cuts: Sequence[Cut]) -> Iterator
 def _digest(folder: Path) -> str:
     digest = hashlib.sha256()
     for path in sorted(folder.rglob("*")):
-        digest.update(bytes(path.relative_to(folder)) + b"\0")
+        stats = path.lstat()
+        digest.update(repr((path.relative_to(folder), stats.st_mode, stats.st_uid, stats.st_gid)).encode())
         if path.is_file():
             with path.open("rb") as file:
                 digest.update(hashlib.file_digest(file, "sha256").digest())
