@@ -26,6 +26,27 @@ Node configurations, client configurations (`--command-config`) and `--add-confi
 `configs/` has a short file for each kind of node, and `configs/reference.toml` with every key. Keys have the same
 names and meanings as in Kafka. Quorate-specific keys begin with `quorate.`.
 
+## What a controller needs
+
+Most keys have defaults that you can keep. A controller of a new cluster needs only these:
+
+| key | example | why it is needed |
+|---|---|---|
+| `process.roles` | `controller` | It says what the process is. |
+| `node.id` | `1` | It identifies the node among all controllers and brokers. |
+| `metadata.log.dir` | `/var/lib/quorate/controller` | The controller keeps its log and its vote there. |
+| `listeners` | `CONTROLLER://host1:9093` | Other nodes and commands connect to this address. |
+| `controller.listener.names` | `CONTROLLER` | It names the listener that the quorum uses. |
+| `controller.quorum.bootstrap.servers` | `host1:9093,host2:9093,host3:9093` | The node finds the leader there. |
+| `quorate.bootstrap.voters` | `1@host1:9093,2@host2:9093,3@host3:9093` | These voters create the quorum. |
+
+Before the first start, also set [`min.insync.replicas`](min-insync-replicas.md#a-new-cluster), and name the
+[release of older brokers](bootstrapping.md#the-first-feature-levels-and-users). In production, add
+[TLS and authentication](security.md), and `quorate.metrics.listener` for [monitoring](monitoring.md).
+The [tables below](#keys) have every key.
+
+## File formats
+
 | file | format |
 |---|---|
 | `*.toml` | TOML; `node.id = 1` and `[node]` with `id = 1` are the same |

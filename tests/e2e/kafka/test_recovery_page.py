@@ -28,7 +28,7 @@ class Operator:
         home.mkdir()
         self.terminal = Terminal("operator", home, stack)
         self._names = {"host1:9093": cluster.voters[0].place.advertised}
-        self._names |= {f"controller-{voter.id}.toml": voter.files.config for voter in cluster.voters}
+        self._names |= {f"controller-{voter.id}.properties": voter.files.config for voter in cluster.voters}
         self.steps = steps_of("recovery.md", heading)
 
     def follow(self, *steps):

@@ -24,10 +24,10 @@ def lose_two_controllers(site):
     ports = {3001: free_port(), 3002: free_port()}
     servers = [f"127.0.0.1:{port}" for port in ports.values()]
     for number, address in enumerate(servers, 1):
-        (site.root / f"controller-{number}.toml").write_text(
-            f'process.roles = "controller"\nnode.id = {3000 + number}\nlisteners = "CONTROLLER://{address}"\n'
-            f'controller.listener.names = "CONTROLLER"\ncontroller.quorum.bootstrap.servers = "{",".join(servers)}"\n'
-            f'metadata.log.dir = "{site.root}/data-{number}"\n'
+        (site.root / f"controller-{number}.properties").write_text(
+            f"process.roles=controller\nnode.id={3000 + number}\nlisteners=CONTROLLER://{address}\n"
+            f"controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers={','.join(servers)}\n"
+            f"metadata.log.dir={site.root}/data-{number}\n"
         )
     for record in [one for one in site.cluster.records if isinstance(one, RegisterBrokerRecord)]:
         stopped = attrs.evolve(record.end_points[0], host="127.0.0.1", port=free_port())

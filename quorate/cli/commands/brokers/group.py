@@ -155,12 +155,18 @@ async def unregister_broker(
 ) -> None:
     """Lifts a broker's cordon, and removes its registration.
 
-    Stop the broker first: a running broker registers again.
+    Stop the broker first. A Kafka broker that still runs stays out of the cluster until you restart it, and a
+    lightweight broker registers again at once.
     """
     with contextlib.suppress(NoSource):  # reading the impact fails too, and says so
         if id in await ClusterReader(session).unfenced_addresses():
             session.printer.warn(
-                [f"broker {id} is running and will register again: stop it, then repeat this command"]
+                [
+                    (
+                        f"broker {id} is running. A Kafka broker stays out of the cluster until you restart it. "
+                        "A lightweight broker registers again: stop it, then repeat this command"
+                    )
+                ]
             )
     await show_impact(session, partial(impact_reading.unregistration_impact, session, id), dry_run=dry_run)
     # The cordon would outlive the registration, and could then not be lifted until the id is used again.

@@ -70,9 +70,10 @@ def import_kraft_storage(
 ) -> None:
     """Imports an Apache Kafka metadata directory.
 
-    Creates a controller's metadata directory from the longest of the given logs. Cluster id, offsets, epochs and topic
-    ids are kept, so brokers keep their data. Run it once for each new voter, with the same directories and the same
-    --initial-controllers; without it the new quorum has one voter. See docs/import-export-kraft.md.
+    Creates a controller's metadata directory from the newest of the given logs: the one with the highest last epoch,
+    and among those the longest. Cluster id, offsets, epochs and topic ids are kept, so brokers keep their data. Run it
+    once for each new voter, with the same directories and the same --initial-controllers; without it the new quorum
+    has one voter. See docs/import-export-kraft.md.
     """
     node, initial = load_controller(config), initial_voters(initial_controllers)
     kafka_files = [read_kafka_file(path) for path in kafka_config or ()]
