@@ -6,8 +6,8 @@
     engine/      the image and the Compose files in a container engine
 
 The guest is Debian 13 under QEMU's software emulation, so it needs no KVM. It has no network device, and nothing is
-mounted on the host. `build.py` makes it, `guest.py` runs it, `replay.py` cuts its power, and `agent.py` and
-`inside.py` run in it.
+mounted on the host. `build.py` makes it, `guest.py` runs it, `replay.py` cuts its power, and `agent.py`,
+`inside.py` and `recovery.py` run in it.
 
 Emulation is about twenty times slower than the host. Three choices make it usable:
 

@@ -147,10 +147,9 @@ class Guest:
         quoted = shlex.quote(str(target))
         self.check(f"mkdir -p {quoted} && blockdev --flushbufs /dev/vdd && tar xf /dev/vdd -C {quoted}")
 
-    def get(self, source: str | Path, folder: Path, *, before: str = "true", after: str = "true") -> None:
-        """Copies the contents of the guest's folder into the host's. Two more commands can share the round trip."""
-        pack = f"tar cSf /dev/vdd -C {shlex.quote(str(source))} . && sync /dev/vdd"
-        self.check(f"{before} && {pack} && {after}")
+    def get(self, source: str | Path, folder: Path) -> None:
+        """Copies the contents of the guest's folder into the host's."""
+        self.check(f"tar cSf /dev/vdd -C {shlex.quote(str(source))} . && sync /dev/vdd")
         folder.mkdir(parents=True, exist_ok=True)
         run("tar", "xf", self._exchange, "--warning=no-timestamp", "-C", folder)
 
@@ -254,30 +253,30 @@ def saved_state(disks: Disks, *, with_quorate: bool = True) -> Path:
     It is saved twice, so that a change of Quorate repeats only Quorate's own imports.
     """
 
-    def save(folder: Path, earlier: Path | None, command: str, modules: list[str]) -> None:
+    def save(folder: Path, earlier: Path | None, modules: list[str]) -> None:
         with _without_init(disks, folder, drive(_blank_disk(folder)), earlier) as guest:
             _put_code(guest)
-            guest.check(command)
-            guest.call(inside.preload, modules)
+            if earlier:
+                guest.check("mount -o ro /dev/vdc /opt/tree")
+            guest.call(inside.warm_up if earlier else inside.preload, modules)
             guest.save(folder / "state")
 
     inputs = (disks.system.name, _LIBRARIES, ICOUNT, FILE_SYSTEM_BYTES, Path(inside.__file__).read_text())
-    state = kept("booted", inputs, lambda folder: save(folder, None, "true", _LIBRARIES.split())) / "state"
+    state = kept("booted", inputs, lambda folder: save(folder, None, _LIBRARIES.split())) / "state"
     if not with_quorate:
         return state
-    mount, modules = "mount -o ro /dev/vdc /opt/tree", [f"quorate.{name}" for name in _PRELOADED.split()]
+    modules = [f"quorate.{name}" for name in _PRELOADED.split()]
     inputs = (inputs, disks.tree.parent.name, modules)
-    return kept("imported", inputs, lambda folder: save(folder, state, mount, modules)) / "state"
+    return kept("imported", inputs, lambda folder: save(folder, state, modules)) / "state"
 
 
 @contextlib.contextmanager
 def restored(disks: Disks, scratch: Path, data: str, *, with_quorate: bool = True) -> Iterator[Guest]:
     """Resumes the saved guest, whose root is read-only. `data` has QEMU's options for the data disk.
 
-    Without Quorate, it can only run shell commands.
+    Without Quorate, it runs only jobs that do not import it, but does not depend on the source.
     """
     with _without_init(disks, scratch, data, saved_state(disks, with_quorate=with_quorate)) as guest:
         guest.check("echo 0 > /proc/sys/kernel/randomize_va_space")
-        if with_quorate:
-            _put_code(guest)
+        _put_code(guest)
         yield guest

@@ -67,3 +67,13 @@ def preload(modules: list[str]) -> None:
         importlib.import_module(name)
     gc.freeze()
     gc.enable()
+
+
+def warm_up(modules: list[str]) -> None:
+    """Imports Quorate's modules, and what each command or node would import when it starts."""
+    preload(modules)
+    gc.disable()
+    importlib.import_module("quorate.server.incident_imports").import_for_incidents()
+    importlib.import_module("quorate.cli.app").run(["storage", "random-uuid"])
+    sys.stdout.flush()
+    preload([])

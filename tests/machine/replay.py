@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import attrs
 
-from tests.machine import inside
+from tests.machine import inside, recovery
 from tests.machine.build import Disks, run
 from tests.machine.guest import FILE_SYSTEM_BYTES, drive, escaped, restored
 from tests.machine.inside import BLOCK, DATA, DATA_DISK
@@ -111,7 +111,9 @@ def record(
     with restored(disks, scratch, options) as guest:
         guest.check(f"mount {DATA_DISK} {DATA} && rm -rf {DATA}/lost+found")
         if files:
-            guest.put(files, DATA)
+            shutil.rmtree(scratch / "sparse", ignore_errors=True)
+            run("cp", "-a", "--sparse=always", files, scratch / "sparse")  # the guest is slow to write zeros
+            guest.put(scratch / "sparse", DATA)
         guest.check(f"sync --file-system {DATA} && sync {DATA_DISK}")
         guest.call(inside.report, _BEGIN)
         result = guest.call(job, *arguments)
@@ -201,12 +203,13 @@ def crashes(disks: Disks, recording: Recording, cuts: Sequence[Cut]) -> Iterator
     """Lets the guest's kernel recover the disk of each cut, and yields its files. Close the iterator to stop early."""
     scratch = recording.empty_disk.parent
     disk, folder = scratch / "crashed.img", scratch / "recovered"
-    mount = f"mount -t {recording.file_system} -o ro {DATA_DISK} {DATA}"
     run("cp", "--sparse=always", recording.empty_disk, disk)
     with restored(disks, scratch, drive(disk), with_quorate=False) as guest:
         for cut in crashed_disks(recording, cuts, disk):
             shutil.rmtree(folder, ignore_errors=True)
-            guest.get(DATA, folder, before=mount, after=f"umount {DATA}")
+            guest.call(recovery.mount, recording.file_system)
+            guest.get(DATA, folder)
+            guest.check(f"umount {DATA}")
             reports = recording.intervals[cut.interval].reports
             yield Crash(cut, reports, folder, _digest(folder))
 

@@ -11,8 +11,8 @@ The node's own reports come from wrappers around its methods, which only observe
 
 import functools
 import os
-import shutil
 import signal
+import subprocess
 import sys
 import time
 from collections.abc import Callable
@@ -99,8 +99,9 @@ def serve_alone(role: str, first: int, rounds: int, fault: str | None = None) ->
     for start in range(first, first + rounds * _WRITES_BETWEEN_BACKUPS, _WRITES_BETWEEN_BACKUPS):
         numbers = range(start, start + _WRITES_BETWEEN_BACKUPS)
         at_leader(role, [_PORT], _check_running, functools.partial(write_some, numbers))
-        if code := run_quorate("snapshot", "rotate", DATA / BACKUPS, "--keep=2", source):
-            raise RuntimeError(f"the backup has failed with exit code {code}")
+        log = _CONFIGS / "backup.log"  # on the console, it would spend its time on progress bars
+        if run_quorate("snapshot", "rotate", DATA / BACKUPS, "--keep=2", source, log=log):
+            raise RuntimeError(f"the backup has failed: {log.read_text()}")
         report("backups", sorted(path.name for path in (DATA / BACKUPS).glob("*.backup")))
 
 
@@ -141,7 +142,8 @@ def follow(ports: list[int], node_id: int, peer_id: int, pauses: int, fault: str
     def start(number: int, directory: Path) -> int:
         return start_quorate(*node_arguments("controller", directory, ports, number, configs=_CONFIGS))
 
-    start(peer_id, shutil.copytree(DATA / PEER, _CONFIGS / PEER))
+    subprocess.run(["cp", "-a", DATA / PEER, _CONFIGS], check=True)
+    start(peer_id, _CONFIGS / PEER)
     _plant(fault)
     _report_promises()
     report("phase", "votes")
