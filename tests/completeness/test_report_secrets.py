@@ -165,7 +165,7 @@ def test_the_report_of_kafkas_controllers_has_no_secret(tmp_path):
             'password=\\"test\\"',
         ]
         states, texts = _report(tmp_path / "broker.zip", at_broker, secrets)
-        at_controller = ["--bootstrap", kraft.bootstrap_controllers, *kraft.login()]
+        at_controller = ["--bootstrap", kraft.bootstrap_controllers, *kraft.login(), "--timeout=30"]
         at_controller_states, _ = _report(tmp_path / "controller.zip", at_controller, secrets)
 
     assert set(states.values()) == {"complete"}

@@ -116,8 +116,7 @@ class _Commands:
         return code, json.dumps(document).encode(), b""
 
     def _document(self, args, address):
-        needs_broker = "list" in args or ("configs" in args and address != "localhost:2")
-        if needs_broker and self.is_at_kafka_controller and address == "localhost:1":
+        if "--broker" in args and self.is_at_kafka_controller and address == "localhost:1":
             return {"error": {"kind": "refused", "what": "This command needs a broker."}}
         if "status" in args:
             return {"nodes": [{"id": 1, "role": "voter", "address": "localhost:2"}]}
@@ -132,8 +131,7 @@ class _Commands:
         return {"warnings": []}
 
     def _broker(self, id):
-        log_dirs = None if id in self.silent else []
-        return {"id": id, "host": "localhost", "port": id, "fenced": False, "log_dirs": log_dirs}
+        return {"id": id, "host": "localhost", "port": id, "fenced": False}
 
     def _resource(self, id):
         (resource,) = _configs("broker.rack", "east")["resources"]
@@ -202,8 +200,8 @@ def test_at_a_kafka_controller_the_brokers_are_asked_with_their_own_settings(com
     report = _report(tmp_path / "r.zip", "--json", "--broker-command-config", own).checked().json()
 
     assert _incomplete(report) == {"configs-brokers-101-to-102": ["broker 101: No response"]}
-    at_brokers = [line for line in commands.lines if "--bootstrap localhost:102,localhost:101" in line]
-    assert len(at_brokers) == 4
+    at_brokers = [line for line in commands.lines if "--bootstrap localhost:101,localhost:102" in line]
+    assert len(at_brokers) == 1
     assert all(f" --command-config {own}" in line for line in at_brokers)
 
 
