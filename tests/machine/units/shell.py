@@ -1,0 +1,54 @@
+"""An operator's terminal in the guest, and what systemd says about a unit."""
+
+import shlex
+import sys
+import time
+from typing import Final
+
+from tests.machine.guest import PATIENCE_S, Guest
+
+ICOUNT: Final = "shift=0"
+"""The fastest clock rate for a guest, so that three controllers on one CPU keep their default timeouts."""
+_WAIT_S: Final = 300
+"""On the guest's clock."""
+
+
+class Shell:
+    """Runs commands in one directory, and keeps the variables that they export. It stops at a failed command."""
+
+    def __init__(self, guest: Guest, directory: str, user: str = "root") -> None:
+        self._guest, self.directory, self._user = guest, directory, user
+        guest.check(
+            f"install -d -o {user} {directory}; echo PATH=/opt/quorate/bin:$PATH > {directory}/.variables"
+        )
+        guest.check(f"chown {user} {directory}/.variables")
+
+    def run(self, commands: str, exit_code: int = 0) -> str:
+        script = f"set -eo pipefail; cd {self.directory}; . ./.variables\n{commands}\n"
+        script += f"export -p > {self.directory}/.variables"
+        as_user = f"setpriv --reuid={self._user} --regid={self._user} --init-groups --reset-env"
+        began = time.monotonic()
+        code, output = self._guest.run(f"{as_user} bash -c {shlex.quote(script)}", 3 * PATIENCE_S)
+        # pytest shows this after a failure.
+        sys.stdout.write(f"$ {commands.strip()}\n{output}[{time.monotonic() - began:.0f} s]\n\n")
+        if code != exit_code:
+            sys.stdout.write(self._guest.check("journalctl -u 'quorate*' -n 100 --no-pager"))
+        assert code == exit_code, f"{commands}\n{output}"
+        return output
+
+    def wait_until(self, condition: str) -> None:
+        self.run(f"timeout {_WAIT_S} bash -c {shlex.quote(f'until {condition}; do sleep 1; done')}")
+
+    def properties(self, unit: str, *names: str) -> dict[str, str]:
+        lines = self.run(f"systemctl show -p {','.join(names)} {unit}").splitlines()
+        return dict(line.split("=", 1) for line in lines)
+
+    def journal(self, unit: str, options: str = "") -> str:
+        """Returns the unit's lines of this boot."""
+        return self.run(f"journalctl --sync; journalctl -q -b -o cat -u {unit} {options}")
+
+
+def quoted(title: str, *outputs: str) -> str:
+    """Returns a paragraph of the run's summary."""
+    lines = [line for output in outputs for line in output.splitlines() if line.strip()]
+    return "\n    ".join([f"units: {title}", *lines])
