@@ -31,12 +31,12 @@ class Operator:
         self._workstation = Shell(guest, "/root/workstation")
         self._clone = Shell(guest, "/root/previous")
 
-    def deploy(self) -> None:
+    def deploy(self, release: Path) -> None:
         steps, workstation = self._deployment, self._workstation
         workstation.run(steps.certify)
         for id in (2, 3):
             workstation.run(steps.configure[id])
-        self._install(wheels.previous_release(), self._clone, steps.install, "/opt/quorate")
+        self._install(release, self._clone, steps.install, "/opt/quorate")
         for id in (2, 3):
             self._clone.run(steps.enable[id])
         workstation.run(
@@ -53,10 +53,10 @@ class Operator:
         self._clone.run(steps.schedule_backups)
         assert _CONFIRMED in self._clone.journal(_BACKUP)
 
-    def upgrade(self) -> str:
+    def upgrade(self, release: Path) -> str:
         steps, shell = self._upgrade, Shell(self._guest, "/root/current")
         before = self._releases(PREVIOUS)
-        self._install(wheels.current_release(), shell, steps.install, NEW_INSTALLATION)
+        self._install(release, shell, steps.install, NEW_INSTALLATION)
         for id in INSTANCES:
             assert "passes its checks" in shell.run(steps.check_node[id])
         assert _CONFIRMED in shell.run(f"cp ../workstation/admin.properties .\n{steps.save_backup}")
@@ -136,10 +136,11 @@ def test_three_services_are_upgraded_and_survive_a_reboot(
     manual = Manual()
     deployment, upgrade = Deployment(manual), Upgrade(manual)
     summary(quoted("the cluster's deviations from the manual", *manual.deviations(DEPLOY, UPGRADING)))
+    previous, current = wheels.previous_release(), wheels.current_release()
 
     with booted(disks, tmp_path, icount=ICOUNT) as guest:
         operator = Operator(guest, deployment, upgrade)
-        operator.deploy()
-        summary(operator.upgrade())
+        operator.deploy(previous)
+        summary(operator.upgrade(current))
         summary(operator.reboot())
         summary(operator.wait_for_timer())
