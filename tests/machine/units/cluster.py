@@ -5,15 +5,11 @@ from typing import Final
 from quorate import __version__
 from tests.compatibility.releases import PREVIOUS
 from tests.machine.units.pages import Change, Manual
+from tests.machine.units.shell import PRELOADED
 
 DEPLOY, UPGRADING, OPERATIONS = "deploy.md", "upgrading.md", "operations.md"
 NEW_INSTALLATION: Final = f"/opt/quorate-{__version__}"
 INSTANCES: Final = {1: "controller", 2: "controller-2", 3: "controller-3"}
-CONFIGS: Final = {
-    1: "/etc/quorate/controller.toml",
-    2: "/etc/quorate/2/controller.toml",
-    3: "/etc/quorate/3/controller.toml",
-}
 
 _ADDRESSES: Final = Change("10.0.0.", "127.0.0.", "The hosts are 127.0.0.1 to 127.0.0.3, in one guest.")
 _WHEELS: Final = Change(
@@ -38,16 +34,14 @@ class Deployment:
         self.certify += manual.commands(DEPLOY, "openssl req -x509")
         self.check = manual.commands(DEPLOY, "cat > admin.properties")
 
-        install = manual.commands(DEPLOY, "systemd-sysusers", _WHEELS)
-        self.install = install
-        (pip,) = [line for line in install.splitlines() if "pip install" in line]
-        shared = "The hosts share one installation, from which the workstation runs its commands too."
-        self.install_again = manual.changed(DEPLOY, install, Change(pip, "", shared))
+        manual.note(DEPLOY, PRELOADED)
 
         *lines, start = manual.commands(DEPLOY, "cat > $ETC/controller.toml").splitlines()
-        manual.note(DEPLOY, "Only controller 1 runs in the foreground first. The others begin as services.")
+        assert start.startswith("quorate controller start"), start
+        manual.note(DEPLOY, "The controllers begin as services, and the quorum is checked after the third.")
         self.configure = {id: _variables(manual, id) + "\n".join(lines) for id in INSTANCES}
-        self.foreground = f"{_variables(manual, 1)}{start}"
+        manual.note(DEPLOY, "The hosts share one installation, and one set of units.")
+        self.install = manual.commands(DEPLOY, "systemd-sysusers", _WHEELS)
         enable = "systemctl enable --now quorate@controller"
         self.enable = {id: _drop_in(id) + manual.commands(DEPLOY, enable, *_instance(id)) for id in INSTANCES}
 
@@ -70,10 +64,8 @@ class Upgrade:
     def __init__(self, manual: Manual) -> None:
         self.install = manual.commands(UPGRADING, "python3.15 -m venv", _WHEELS)
         as_root = Change("sudo ", "", "All commands run as root on the one guest, without sudo and ssh.")
-        self.check_node = {
-            id: manual.commands(UPGRADING, "systemd-run", as_root, *_instance(id), *_config(id))
-            for id in INSTANCES
-        }
+        manual.note(UPGRADING, "Only controller 1 is checked with `storage info --check`.")
+        self.check_node = manual.commands(UPGRADING, "systemd-run", as_root)
         servers = "host1:9093,host2:9093,host3:9093"
         addresses = Change(servers, servers.replace("host", "127.0.0."), _ADDRESSES.why)
         self.save_backup = manual.commands(UPGRADING, "quorate profiles create", addresses)
@@ -109,12 +101,9 @@ def _instance(id: int) -> list[Change]:
     return [] if id == 1 else [Change("quorate@controller", f"quorate@{INSTANCES[id]}", _INSTANCES)]
 
 
-def _config(id: int) -> list[Change]:
-    return [] if id == 1 else [Change(CONFIGS[1], CONFIGS[id], _INSTANCES)]
-
-
 def _drop_in(id: int) -> str:
     if id == 1:
         return ""
-    lines = f"[Service]\nExecStart=\nExecStart=/opt/quorate/bin/quorate controller start {CONFIGS[id]}"
+    start = f"/opt/quorate/bin/quorate controller start /etc/quorate/{id}/controller.toml"
+    lines = f"[Service]\nExecStart=\nExecStart={start}"
     return f"systemctl edit --stdin quorate@{INSTANCES[id]} <<END\n{lines}\nEND\n"

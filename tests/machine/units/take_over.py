@@ -6,6 +6,7 @@ from typing import Final
 from tests.deploy.terminal import steps_of
 from tests.machine.units.cluster import DEPLOY
 from tests.machine.units.pages import Change, Manual
+from tests.machine.units.shell import PRELOADED
 
 TRIAL: Final = "mixed-quorum.md"
 RECORDING: Final = "migrated-4.4.0"
@@ -46,6 +47,7 @@ class TakeOver:
         self.install_again = install.replace(pip, "")
         self.install += manual.commands(TRIAL, "install -d -o kafka")
 
+        manual.note(TRIAL, PRELOADED)
         self.check = self._step("quorate quorum check-controller", "--timeout 1")
         self.take_over = self._step("quorate storage take-over", "--offline")
         self.watch = self._step("quorate quorum watch", f"--bootstrap {ADDRESS}")

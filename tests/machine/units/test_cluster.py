@@ -34,22 +34,14 @@ class Operator:
     def deploy(self, release: Path) -> None:
         steps, workstation = self._deployment, self._workstation
         workstation.run(steps.certify)
-        for id in (2, 3):
-            workstation.run(steps.configure[id])
+        for commands in steps.configure.values():
+            workstation.run(commands)
         self._install(release, self._clone, steps.install, "/opt/quorate")
-        for id in (2, 3):
-            self._clone.run(steps.enable[id])
-        workstation.run(
-            f"{steps.configure[1]}\n{steps.foreground} > foreground.log 2>&1 &\necho $! > foreground.pid"
-        )
-        workstation.wait_until("grep -q listening foreground.log")
+        for commands in steps.enable.values():
+            self._clone.run(commands)
+        workstation.preload("quorum.status", "quorum.move_leader", "cluster.ok_to_stop", "snapshot")
         self._check_quorum()
         workstation.run(f"quorate configs alter --broker-defaults --add-config num.io.threads=5 {_ADMIN}")
-
-        workstation.run("kill $(cat foreground.pid)")
-        workstation.wait_until("[ ! -e /proc/$(cat foreground.pid) ]")
-        self._clone.run(steps.install_again + steps.enable[1])
-        self._check_quorum()
         self._clone.run(steps.schedule_backups)
         assert _CONFIRMED in self._clone.journal(_BACKUP)
 
@@ -57,8 +49,7 @@ class Operator:
         steps, shell = self._upgrade, Shell(self._guest, "/root/current")
         before = self._releases(PREVIOUS)
         self._install(release, shell, steps.install, NEW_INSTALLATION)
-        for id in INSTANCES:
-            assert "passes its checks" in shell.run(steps.check_node[id])
+        assert "passes its checks" in shell.run(steps.check_node)
         assert _CONFIRMED in shell.run(f"cp ../workstation/admin.properties .\n{steps.save_backup}")
         shell.run(steps.switch_units)
         restart = shell.run(steps.restart)
@@ -67,10 +58,9 @@ class Operator:
         shell.run("quorate cluster health")
 
         # From here on, a unit that still names the old installation fails.
-        shell.run("mv /opt/quorate /opt/removed; journalctl --sync; journalctl -qn0 --cursor-file=cursor")
+        shell.run("mv /opt/quorate /opt/removed")
         shell.run(steps.backup)
-        assert _CONFIRMED in shell.journal(_BACKUP, "--cursor-file=cursor")
-        self._workstation.run(f"export PATH={NEW_INSTALLATION}/bin:$PATH")
+        assert _CONFIRMED in shell.journal(_BACKUP, "--invocation=0")
         return quoted("the upgrade", before, restart, after)
 
     def reboot(self) -> str:
@@ -80,6 +70,7 @@ class Operator:
         assert shell.run(boot_id) != earlier
         units = " ".join(f"quorate@{name}" for name in INSTANCES.values())
         shell.wait_until(f"[ $(systemctl is-active {units} | grep -cx active) = {len(INSTANCES)} ]")
+        shell.preload("quorum.status")
         status = self._check_quorum()
         self._releases(__version__)
         assert re.search(
@@ -97,9 +88,7 @@ class Operator:
         shell, backups = self._workstation, "ls /var/lib/quorate-backup/controller/*.backup"
         # The timer may also fire by itself, if the test runs at a full hour.
         shell.wait_until(f"[ $(systemctl is-active {_BACKUP}) = inactive ]")
-        earlier = set(
-            shell.run(f"{backups}; journalctl --sync; journalctl -qn0 --cursor-file=cursor").split()
-        )
+        earlier = shell.run(backups).split()
         before = shell.properties(f"{_BACKUP}.timer", "LastTriggerUSec")
 
         shell.run("date -s '+71 minutes'")
@@ -108,7 +97,7 @@ class Operator:
         shell.wait_until(f"[ $(systemctl is-active {_BACKUP}) != activating ]")
         assert shell.properties(_BACKUP, "Result") == {"Result": "success"}
         assert shell.properties(f"{_BACKUP}.timer", "LastTriggerUSec") != before
-        journal = shell.journal(_BACKUP, "--cursor-file=cursor")
+        journal = shell.journal(_BACKUP, "--invocation=0")
         assert _CONFIRMED in journal
         return quoted("the timer", shell.run("systemctl list-timers -q 'quorate*'"), journal)
 

@@ -24,6 +24,7 @@ _BACKUP: Final = "quorate-backup@controller"
 def _take_over(steps: TakeOver, root: Shell, kafka: Shell) -> tuple[str, str]:
     """Returns the output of the check, and a paragraph of the summary."""
     root.run(steps.install)
+    kafka.preload("quorum.check", "quorum.status", "storage.swap")
     refusal = kafka.run(
         f"{steps.check} --metadata-log-dir /home/kafka/quorate", EXIT_CODES[ErrorKind.UNHEALTHY]
     )
@@ -43,7 +44,7 @@ def _take_over(steps: TakeOver, root: Shell, kafka: Shell) -> tuple[str, str]:
 
 def _back_up(steps: TakeOver, root: Shell, check: str) -> str:
     root.run(steps.install_backups + steps.add_overrides(_BACKUP, check) + steps.first_backup)
-    confirmed = root.journal(_BACKUP, "--cursor-file=cursor")
+    confirmed = root.journal(_BACKUP, "--invocation=0")
     assert "confirmed by a majority" in confirmed
     assert "unset environment variable" not in confirmed
 
@@ -52,7 +53,7 @@ def _back_up(steps: TakeOver, root: Shell, check: str) -> str:
     assert "was resumed" not in root.journal(_NODE)
     root.run(f"echo OPTIONS=--timeout=1 >> /etc/quorate/backup-controller.env; systemctl start {_BACKUP}")
     assert f"reads {DIRECTORY}, because no leader responds" in root.journal(_BACKUP, "-p warning")
-    fallback = root.journal(_BACKUP, "--cursor-file=cursor")
+    fallback = root.journal(_BACKUP, "--invocation=0")
     assert "NOT CONFIRMED" in fallback
     assert root.run("stat -c %U /var/lib/quorate-backup/controller/*.backup | uniq").split() == ["kafka"]
     return quoted("backups after the take-over, with and without the controller", confirmed, fallback)
