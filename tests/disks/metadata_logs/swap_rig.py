@@ -1,5 +1,6 @@
 """A recorded Kafka voter's directory and a Quorate configuration for it, to swap back and forth."""
 
+import contextlib
 import json
 import pathlib
 import shutil
@@ -10,6 +11,7 @@ from quorate.disks.metadata_logs import kraft_log
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.disks.metadata_logs.swap_steps import Swap
 from quorate.disks.metadata_logs.voter_swap import swap_voter
+from quorate.metadata.files import RealFiles
 from quorate.metadata.records import (
     NoOpRecord,
     RegisterBrokerRecord,
@@ -20,6 +22,8 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch, seal_entries
 from quorate.metadata.records.kafka_records import encode_entries
 from quorate.raft.log.directory import open_directory
+from quorate.raft.log.errors import StorageRefused
+from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.retired import HAND_BACK, TAKE_OVER
 from quorate.server.kafka_brokers.fetch import in_kafka_format
 from tests.disks.metadata_logs.crash_states import read_tree
@@ -96,6 +100,17 @@ class Host:
         opened.log.append([batch], summary.start)
         opened.log.flush()
         opened.close()
+
+
+def vote_in(host, directory):
+    """Returns the vote with which a process that has already read meta.properties would start, or None."""
+    if (directory / ".lock").is_dir():
+        return None
+    if directory == host.kafka:
+        return kraft_log.read_election(host.partition)[0]
+    with contextlib.suppress(StorageRefused):
+        return QuorumStateFile(RealFiles(), directory).read()
+    return None
 
 
 def append_in_kafka(host, *records, is_control=False, cut=None):

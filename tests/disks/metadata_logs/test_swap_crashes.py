@@ -7,17 +7,15 @@ import shutil
 
 import pytest
 
-from quorate.disks.metadata_logs import kraft_log
 from quorate.metadata.files import RealFiles
 from quorate.raft.core.election_state import ElectionState
 from quorate.raft.log import segments
 from quorate.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.raft.log.errors import StorageRefused
 from quorate.raft.log.identity import read_swap_mark
 from quorate.raft.log.quorum_state_file import QuorumStateFile
 from quorate.raft.log.retired import HAND_BACK, TAKE_OVER, RetiredDirectory
 from tests.disks.metadata_logs.crash_states import crash_states, restore
-from tests.disks.metadata_logs.swap_rig import DYNAMIC, Host, contents
+from tests.disks.metadata_logs.swap_rig import DYNAMIC, Host, contents, vote_in
 
 pytestmark = pytest.mark.slow
 
@@ -29,17 +27,6 @@ def cheap_disk(monkeypatch):
     monkeypatch.setattr(segments, "LogConfig", lambda: small)
     for name in ("fsync", "fdatasync"):
         monkeypatch.setattr(os, name, lambda _: None)
-
-
-def vote_in(host, directory):
-    """Returns the vote with which a process that has already read meta.properties would start, or None."""
-    if (directory / ".lock").is_dir():
-        return None
-    if directory == host.kafka:
-        return kraft_log.read_election(host.partition)[0]
-    with contextlib.suppress(StorageRefused):
-        return QuorumStateFile(RealFiles(), directory).read()
-    return None
 
 
 def has_identity(directory):
