@@ -129,6 +129,10 @@ def copy_access(model: Path, path: Path) -> None:
             os.close(fd)
 
 
+def has_same_access(model: Path, path: Path) -> bool:
+    return _access(model.stat()) == _access(path.stat())
+
+
 def _access(stats: os.stat_result) -> tuple[int, int, int]:
     return stats.st_uid, stats.st_gid, stat.S_IMODE(stats.st_mode)
 

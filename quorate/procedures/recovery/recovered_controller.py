@@ -21,6 +21,7 @@ from quorate.metadata.clock import wall_ms
 from quorate.metadata.command_errors import Refused, WrongUsage
 from quorate.metadata.files import RealFiles, failing_storage, make_directory_like
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, random_uuid, uuid_to_text
+from quorate.metadata.ownership import has_same_access
 from quorate.metadata.path_checks import is_dir
 from quorate.metadata.records import QuorumRecoveryRecord, Voter, VotersRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
@@ -168,7 +169,8 @@ def recover(
     replaces = voter.has_old_directory and into is None
     target = home.with_name(f"{home.name}.recovered-{name}") if replaces else (into or home).absolute()
     is_prepared_for_a_user = is_dir(target) and target.stat().st_uid != 0
-    copies_access = voter.has_old_directory and not is_prepared_for_a_user
+    # An interrupted attempt has given the target the old directory's access already.
+    copies_access = voter.has_old_directory and (not is_prepared_for_a_user or has_same_access(home, target))
     with _lock_if_unchanged(choice.chosen):
         retired_files = set_aside_retired(target)
         if copies_access:  # before the credentials are written there
