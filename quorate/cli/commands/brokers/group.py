@@ -191,12 +191,8 @@ async def _registered(session: CommandSession, reader: ClusterReader) -> Mapping
         return brokers.by_id
     quorum = None
     with contextlib.suppress(ExplainedError):  # the principal may lack DESCRIBE on the cluster
-        quorum = await ClusterReader(_for_probes(session)).quorum()
+        quorum = await reader.quorum()
     return (await reader.with_fenced_brokers(quorum)).by_id
-
-
-def _for_probes(session: CommandSession) -> CommandSession:
-    return attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
 
 
 async def _has_quorum(session: CommandSession) -> bool:
@@ -207,7 +203,7 @@ async def _has_quorum(session: CommandSession) -> bool:
 
 async def _disks(session: CommandSession, reader: ClusterReader, ids: list[int]) -> dict[int, Disks]:
     """Returns what these brokers report within the probe timeout. Lightweight brokers are left out."""
-    probe_session = _for_probes(session)
+    probe_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
     return await read_log_dirs(probe_session, await data_brokers(probe_session, reader, ids))
 
 
