@@ -170,7 +170,7 @@ def _make_system(folder: Path) -> None:
     shutil.copy(Path(__file__).with_name("agent.py"), root / "opt/agent")
     for name, text in _FILES.items():
         (root / name).write_text(text)
-    run("unshare", "--mount", "--net", "chroot", root, "sh", "-ec", _SETUP)
+    run("unshare", "--net", f"--mount-proc={root}/proc", "chroot", root, "sh", "-ec", _SETUP)
     (root / "initrd").rename(folder / "initrd")
     packed = next(root.glob("boot/vmlinuz-*")).read_bytes()  # the guest would take long to unpack it
     (folder / "vmlinux").write_bytes(zstd.ZstdDecompressor().decompress(packed[packed.index(_ZSTD_MAGIC) :]))

@@ -78,13 +78,14 @@ def test_a_node_keeps_its_writes_and_backups_when_qemu_is_killed(disks, tmp_path
         with restored(disks, tmp_path, drive(disk)) as guest:
             guest.check(f"mount {DATA_DISK} {DATA}")
             guest.start(jobs.serve_alone, role, boot * 1000, 100)
-            has_written = False
+            has_written = is_cut = False
             for event in guest.events():  # after the cut, it yields those that were under way
                 reports.append(event)
                 has_written |= event[0] == "written"
                 if has_written and event == ("phase", subject):
                     guest.cut_power()
-        assert ("phase", subject) in reports
+                    is_cut = True
+        assert is_cut, "QEMU has ended by itself"
         as_left = replay.Recording(disk, (replay.Interval((), tuple(reports)),), None)
 
         assert list(problems(disks, as_left, [replay.Cut(0, ())], judge)) == []
