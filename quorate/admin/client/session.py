@@ -60,10 +60,14 @@ class Session(Access):
             return await self.read(DescribeClusterRequest()), False
 
     async def call_each[Response](
-        self, nodes: Mapping[int, Address], request_for: Callable[[int], Request[Response]]
+        self,
+        nodes: Mapping[int, Address],
+        request_for: Callable[[int], Request[Response]],
+        *,
+        per_node_ms: int = _PER_NODE_MS,
     ) -> dict[int, Response | Failure]:
         """Calls these nodes concurrently, without retries. Returns the response or the `Failure` of each."""
-        options = attrs.evolve(self.request_options, probe_ms=_PER_NODE_MS)
+        options = attrs.evolve(self.request_options, probe_ms=per_node_ms)
         return await call_nodes({id: (address, request_for(id)) for id, address in nodes.items()}, options)
 
     async def refuse_ensemble(self) -> None:

@@ -241,8 +241,9 @@ async def _describe[Kept](
     if len(nodes) == 1:
         ((id, address),) = nodes.items()
         take(await session.client.call_at(address, node_request(id), session.timeout_ms))
-    else:  # one that does not respond must not delay or hide the others
-        for id, response in (await session.call_each(nodes, node_request)).items():
+    elif nodes:  # one that does not respond must not delay or hide the others
+        responses = await session.call_each(nodes, node_request, per_node_ms=session.timeout_ms)
+        for id, response in responses.items():
             take(_as_response(id, response) if isinstance(response, Failure) else response)
     return [results[entity] for entity in entities]
 
