@@ -267,7 +267,7 @@ async def test_a_plan_counts_what_the_receiver_has_yet_to_copy(autojump_clock, m
     cluster = make_with_b([[1]], with_room(2 * REPLICA_BYTES - 1))
     await start_copy(cluster)
     with pytest.raises(NoRoom, match="700 B, besides 600 B that it is still copying, and needs 1 B more"):
-        await run(cluster, to="2", additional=True)
+        await run(cluster, to="2", additional=True, dry_run=True)
 
     cluster.volumes[2] = [with_room(2 * REPLICA_BYTES)]
     await run(cluster, to="2", additional=True, dry_run=True)
@@ -321,6 +321,13 @@ async def test_a_running_copy_of_an_unknown_size_gives_a_warning(autojump_clock,
     cluster = make_with_b([[1]], with_room(5_000))
     await start_to_catch_up(cluster)
     cluster.volumes[3] = [Volume(is_offline=True)]
+    await run(cluster, to="2", dry_run=True)
+    assert "still copying other replicas" in " ".join(disk_warnings(cluster))
+
+
+async def test_a_lagging_replica_that_cannot_be_read_is_not_taken_for_empty(autojump_clock, make_with_b):
+    cluster = make_with_b([[1]], with_room(REPLICA_BYTES), Volume(path="/other", topics="b", is_offline=True))
+    await start_to_catch_up(cluster)
     await run(cluster, to="2", dry_run=True)
     assert "still copying other replicas" in " ".join(disk_warnings(cluster))
 
