@@ -50,7 +50,7 @@ class Docker:
 
     def until(self, condition: str) -> None:
         """Repeats a shell command until it succeeds. The loop is in the guest, so a busy host cannot make it fail."""
-        loop = f"until {condition}; do sleep 1; done > /dev/null 2>&1"
+        loop = f"until {condition}; do sleep 2; done > /dev/null 2>&1"
         code, _ = self._guest.run(f"timeout {_WITHIN_S} bash -c {shlex.quote(loop)}", _HOST_PATIENCE_S)
         assert code == 0, f"after {_WITHIN_S} s in the guest, this still fails: {condition}"
 
@@ -68,7 +68,7 @@ class Docker:
         """Signals the node itself, which is the child of the container's first process, and not through the engine."""
         pid = self.inspect(container)["State"]["Pid"]
         assert pid, f"{container} is not running"
-        self.check(f"kill -{signal} $(cat /proc/{pid}/task/{pid}/children)")
+        self.check(f"kill -{signal} $(pgrep --parent {pid})")
 
     def metrics_url(self, container: str) -> str:
         (network,) = self.inspect(container)["NetworkSettings"]["Networks"].values()

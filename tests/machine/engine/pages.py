@@ -26,7 +26,7 @@ def ensemble_start() -> str:
 
 def kafka_steps() -> list[str]:
     """The steps that create a cluster, in configs/deploy/compose."""
-    endings = (r"> \.env", "^BOOTSTRAP_QUORUM=true .*", "topics create .*", "^docker .* kafka.yaml up -d")
+    endings = (r"> \.env", "^BOOTSTRAP_QUORUM=true .*", "topics create .*", "^docker .* kafka.yaml up -d .+")
     return [_command("containers.md", ending) for ending in endings]
 
 

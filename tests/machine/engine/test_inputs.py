@@ -11,6 +11,7 @@ from tests.machine.engine import pages
 from tests.machine.engine.docker import IMAGE
 
 HERE = Path(__file__).parent
+SERVICES = yaml.safe_load((DEPLOY / "compose/kafka.yaml").read_text())["services"]
 
 
 def test_the_manual_has_the_commands_that_the_guest_runs() -> None:
@@ -22,13 +23,19 @@ def test_the_manual_has_the_commands_that_the_guest_runs() -> None:
     assert "-f configs/deploy/compose/ensemble.yaml" in pages.ensemble_start()
 
 
+def test_the_step_that_recreates_the_controllers_leaves_the_brokers_running() -> None:
+    """Without their names, Compose 2.26 also stops the brokers, at a time when no controller runs."""
+    controllers = [name for name, service in SERVICES.items() if service["image"] == IMAGE]
+
+    assert pages.kafka_steps()[-1].partition(" up -d ")[2].split() == controllers
+
+
 def test_the_override_configures_each_broker_from_its_variables(monkeypatch: pytest.MonkeyPatch) -> None:
-    services = yaml.safe_load((DEPLOY / "compose/kafka.yaml").read_text())["services"]
-    brokers = [name for name, service in services.items() if service["image"].startswith("apache/kafka")]
+    brokers = [name for name, service in SERVICES.items() if service["image"].startswith("apache/kafka")]
     assert list(yaml.safe_load((HERE / "lightweight.yaml").read_text())["services"]) == brokers
 
     for broker in brokers:
-        variables = {name: str(value) for name, value in services[broker]["environment"].items()}
+        variables = {name: str(value) for name, value in SERVICES[broker]["environment"].items()}
         for name, value in variables.items():
             monkeypatch.setenv(name, value)
         config, warnings = BrokerConfig.load(HERE / "broker.toml", variables)

@@ -31,8 +31,14 @@ def follow(docker: Docker, step: str) -> str:
 
 
 def create_cluster(docker: Docker) -> None:
-    for step in pages.kafka_steps():
+    *first_steps, end_of_bootstrapping = pages.kafka_steps()
+    for step in first_steps:
         follow(docker, step)
+    broker_starts = f"docker container inspect -f '{{{{.State.StartedAt}}}}' {' '.join(BROKERS.values())}"
+    started = docker.check(broker_starts)
+    follow(docker, end_of_bootstrapping)
+    assert docker.check(broker_starts) == started, "the brokers were stopped while no controller ran"
+
     docker.until_ready(*CONTROLLERS, *BROKERS.values())
     docker.until_healthy(*CONTROLLERS)
     for controller in CONTROLLERS:
