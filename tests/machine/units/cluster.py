@@ -77,7 +77,11 @@ class Upgrade:
             OPERATIONS,
             "controllers=(1 2 3)",
             Change('ssh "controller-$2" sudo systemctl restart quorate@controller', restart, as_root.why),
-            Change("brokers=(101 102 103)", "brokers=()", "The cluster has no brokers."),
+            Change(
+                "brokers=(101 102 103)",
+                "brokers=()",
+                "The cluster has no brokers, which `cluster health` reports.",
+            ),
         )
         self.restart = f"instances=(none {' '.join(INSTANCES.values())})\n{_without_first_line(nodes)}"
         self.restart += manual.commands(OPERATIONS, 'restart controller "${controllers[i]}"')

@@ -8,6 +8,8 @@ from typing import Final
 import pytest
 
 from quorate import __version__
+from quorate.cli.terminal.exit_codes import EXIT_CODES
+from quorate.metadata.explained import ErrorKind
 from tests.compatibility.releases import PREVIOUS
 from tests.machine.build import Disks
 from tests.machine.guest import Guest, booted
@@ -55,7 +57,9 @@ class Operator:
         restart = shell.run(steps.restart)
         assert restart.count("It is safe to stop") == len(INSTANCES)
         after = self._releases(__version__)
-        shell.run("quorate cluster health")
+        health = shell.run("quorate cluster health", EXIT_CODES[ErrorKind.UNHEALTHY])
+        assert "3 of 3 in sync" in health
+        assert "No broker is registered" in health
 
         # From here on, a unit that still names the old installation fails.
         shell.run("mv /opt/quorate /opt/removed")
