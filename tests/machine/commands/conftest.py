@@ -1,5 +1,6 @@
 """The cases, each prepared and rehearsed on the host."""
 
+import contextlib
 import os
 import tempfile
 from collections.abc import Iterator
@@ -47,12 +48,11 @@ def case(kind: type[Case], old_files: Path, monkeypatch: pytest.MonkeyPatch) -> 
     """Its root is below /tmp, where the guest can create the same path."""
     monkeypatch.setattr(segments, "LogConfig", lambda: jobs.SMALL_LOG)
     monkeypatch.setattr(system, "fsync", lambda _: None)  # the host keeps its power
-    umask = os.umask(jobs.UMASK)
-    with tempfile.TemporaryDirectory(dir="/tmp") as scratch:
-        root = Path(scratch, "disk")
+    with contextlib.ExitStack() as stack:
+        stack.callback(os.umask, os.umask(jobs.UMASK))
+        root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp")), "disk")
         root.mkdir()
         prepared = kind(root)
-        with prepared.resources:
-            prepared.rehearse(old_files)
-            yield prepared
-    os.umask(umask)
+        stack.enter_context(prepared.resources)
+        prepared.rehearse(old_files)
+        yield prepared
