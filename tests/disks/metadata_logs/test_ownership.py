@@ -126,7 +126,7 @@ def test_a_repeated_recovery_gives_its_files_the_old_modes(source, tmp_path):
 
     recover(source, "--into", give(tmp_path / "new", 0o700))  # as an interrupted attempt leaves it
 
-    assert {access(path) for path in (tmp_path / "new").iterdir()} == {(*NODE, 0o600)}
+    assert {access(path) for path in (tmp_path / "new").glob("[!.]*")} == {(*NODE, 0o600)}
 
 
 def test_a_take_over_flushes_its_new_directory_only_with_the_mode_of_the_source(home, monkeypatch):

@@ -1,4 +1,4 @@
-"""A case of each kind, without a guest: it tells its old state from its new one, and notices a success that was lost."""
+"""Without a guest: a case tells its old state from its new one, and notices a success that was lost."""
 
 import pytest
 
