@@ -1,6 +1,7 @@
 """`python -m tests.machine`: builds the guest, and runs the tests that need it. It needs Linux on x86-64, and root.
 
 It also needs micromamba, and Debian's qemu-system-x86, qemu-utils, mmdebstrap, e2fsprogs, xfsprogs and buildah.
+The part `commands` starts a Kafka controller, so it needs a JDK and Maven too.
 The guest is kept in TESTS_GUEST, by default ~/.cache/quorate-tests/guest. Each part runs in its own pytest.
 """
 
