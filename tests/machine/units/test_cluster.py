@@ -90,10 +90,10 @@ class Operator:
 
     def wait_for_timer(self) -> str:
         shell, backups = self._workstation, "ls /var/lib/quorate-backup/controller/*.backup"
+        before = shell.properties(f"{_BACKUP}.timer", "LastTriggerUSec")
         # The timer may also fire by itself, if the test runs at a full hour.
         shell.wait_until(f"[ $(systemctl is-active {_BACKUP}) = inactive ]")
         earlier = shell.run(backups).split()
-        before = shell.properties(f"{_BACKUP}.timer", "LastTriggerUSec")
 
         shell.run("date -s '+71 minutes'")
 

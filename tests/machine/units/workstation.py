@@ -11,7 +11,8 @@ import os
 import socket
 import sys
 
-_SOCKET = f"/tmp/workstation-{os.getuid()}"
+_SOCKET = f"\0workstation-{os.getuid()}"
+"""An abstract name, so that no file survives a reboot."""
 _REQUEST_BYTES = 64 << 10
 
 
