@@ -12,6 +12,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from tests import ROOT
 from tests.full import worst
 from tests.machine.build import build, guest_folder, missing_programs, remove_unused
@@ -54,6 +56,7 @@ def main() -> int:
         return 0
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
         codes = list(pool.map(lambda part: run_part(part, options.k), options.parts or PARTS))
+    codes = [code for code in codes if code != pytest.ExitCode.NO_TESTS_COLLECTED] or codes
     print(f"== exit code {worst(codes)} after {time.monotonic() - began:.0f} s")
     return worst(codes)
 

@@ -28,7 +28,7 @@ DEBIAN_PACKAGES: Final = (
     "systemd-sysv,udev,dbus,kmod,iproute2,procps,linux-image-cloud-amd64,tiny-initramfs,e2fsprogs,xfsprogs,"
     "openssl,ca-certificates,netbase,curl,docker.io,docker-cli,docker-compose,containerd,runc,iptables,nftables"
 )
-_UNUSED_FOR_S: Final = 30 * 24 * 3600
+_UNUSED_FOR_S: Final = 24 * 3600
 _ZSTD_MAGIC: Final = b"\x28\xb5\x2f\xfd"
 
 _FILES: Final = {
@@ -112,9 +112,11 @@ def kept(name: str, inputs: object, make: Callable[[Path], None]) -> Path:
 
 
 def remove_unused() -> None:
-    """Removes what no run has asked for in a month. Each use rewrites the lock file."""
-    for lock in guest_folder().glob("*-????????????.lock"):
-        if lock.stat().st_mtime < time.time() - _UNUSED_FOR_S:
+    """Keeps the last used product of each name, and all that were used within a day. A use rewrites the lock file."""
+    locks = sorted(guest_folder().glob("*-????????????.lock"), key=os.path.getmtime)
+    last_used = {lock.name.rpartition("-")[0]: lock for lock in locks}
+    for lock in locks:
+        if lock not in last_used.values() and lock.stat().st_mtime < time.time() - _UNUSED_FOR_S:
             shutil.rmtree(lock.with_suffix(""), ignore_errors=True)
             lock.unlink()
 

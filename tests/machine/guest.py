@@ -261,7 +261,9 @@ def saved_state(disks: Disks, *, with_quorate: bool = True) -> Path:
             guest.call(inside.warm_up if earlier else inside.preload, modules)
             guest.save(folder / "state")
 
-    inputs = (disks.system.name, _LIBRARIES, ICOUNT, FILE_SYSTEM_BYTES, Path(inside.__file__).read_text())
+    qemu = subprocess.check_output(["qemu-system-x86_64", "--version"])
+    code = Path(inside.__file__).read_text()
+    inputs = (qemu, disks.system.name, _LIBRARIES, ICOUNT, FILE_SYSTEM_BYTES, code)
     state = kept("booted", inputs, lambda folder: save(folder, None, _LIBRARIES.split())) / "state"
     if not with_quorate:
         return state
