@@ -15,8 +15,8 @@ PRELOADED: Final = (
     "What systemd starts is the installed program."
 )
 _QUORATE: Final = 'quorate() { python3.15 -IS /opt/workstation.py "$@"; }'
-_WAIT_S: Final = 300
-"""On the guest's clock."""
+_WAIT_S: Final = 900
+"""On the guest's clock. It is longer than the backup timer's random delay."""
 
 
 class Shell:

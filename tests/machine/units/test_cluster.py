@@ -97,7 +97,8 @@ class Operator:
 
         shell.run("date -s '+71 minutes'")
 
-        shell.wait_until(f"[ $({backups} | wc -l) -gt {len(earlier)} ]")
+        # systemd delays an overdue timer by up to ten minutes from the boot, and chooses again when the clock is set.
+        shell.wait_until(f"date -s now > /dev/null; [ $({backups} | wc -l) -gt {len(earlier)} ]")
         shell.wait_until(f"[ $(systemctl is-active {_BACKUP}) != activating ]")
         assert shell.properties(_BACKUP, "Result") == {"Result": "success"}
         assert shell.properties(f"{_BACKUP}.timer", "LastTriggerUSec") != before
