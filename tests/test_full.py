@@ -12,24 +12,8 @@ ONLY_TWO_STEPS += ("--no-kafka-suites", "--no-zookeeper-suite", "--no-kubernetes
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
-    (
-        tests,
-        _,
-        _,
-        _,
-        failover,
-        mixed,
-        drift,
-        static,
-        bootstrap,
-        first_start,
-        damage,
-        model,
-        fuzzer,
-        faults,
-        overload,
-        *with_kafka,
-    ) = full.matrix(first_seed=3, seeds=2_000)
+    tests, _, _, _, failover, mixed, drift, static, *later = full.matrix(first_seed=3, seeds=2_000)
+    bootstrap, first_start, damage, model, fuzzer, faults, overload, *with_kafka = later
     contest, on_apache, one_of_ours, two_of_ours, swaps, *later = with_kafka
     brokers, old_brokers, moves, operator, operator_with_kafka, sweep, own_sweep, *later = later
     differential, old_differential, lockstep, *later = later

@@ -49,8 +49,8 @@ class Deployment:
         self.schedule_backups = "".join(
             [
                 manual.commands(DEPLOY, "systemd/quorate-backup@*", _ADDRESSES),
-                "install -o quorate -m 600 /root/workstation/admin.{pem,properties} /etc/quorate\n",
-                "sed -i s,/root/workstation,/etc/quorate, /etc/quorate/admin.properties\n",
+                "install -o quorate -m 600 /srv/workstation/admin.{pem,properties} /etc/quorate\n",
+                "sed -i s,/srv/workstation,/etc/quorate, /etc/quorate/admin.properties\n",
                 manual.commands(DEPLOY, "echo OPTIONS="),
                 manual.commands(DEPLOY, "quorate-backup@controller.timer"),
             ]

@@ -13,9 +13,9 @@ RECORDING: Final = "migrated-4.4.0"
 ADDRESS: Final = "127.0.0.1:9093"
 DIRECTORY: Final = "/data/quorate"
 KAFKA_HOST: Final = f"""\
-systemd-sysusers --inline 'u kafka - Kafka /home/kafka'
+useradd --system --user-group kafka
 mkfs.ext4 -q /dev/vdb; mkdir /data /etc/kafka; mount /dev/vdb /data
-mv /root/kafka /data/kafka; chown -R kafka: /data; chmod -R u+w /data
+mv /srv/kafka /data/kafka; chown -R kafka: /data; chmod -R u+w /data
 cat > /etc/kafka/controller.properties <<END
 process.roles=controller
 node.id=3000

@@ -30,8 +30,8 @@ class Operator:
 
     def __init__(self, guest: Guest, deployment: Deployment, upgrade: Upgrade) -> None:
         self._guest, self._deployment, self._upgrade = guest, deployment, upgrade
-        self._workstation = Shell(guest, "/root/workstation")
-        self._clone = Shell(guest, "/root/previous")
+        self._workstation = Shell(guest, "/srv/workstation")
+        self._clone = Shell(guest, "/srv/previous")
 
     def deploy(self, release: Path) -> None:
         steps, workstation = self._deployment, self._workstation
@@ -48,7 +48,7 @@ class Operator:
         assert _CONFIRMED in self._clone.journal(_BACKUP)
 
     def upgrade(self, release: Path) -> str:
-        steps, shell = self._upgrade, Shell(self._guest, "/root/current")
+        steps, shell = self._upgrade, Shell(self._guest, "/srv/current")
         before = self._releases(PREVIOUS)
         self._install(release, shell, steps.install, NEW_INSTALLATION)
         assert "passes its checks" in shell.run(steps.check_node)

@@ -25,10 +25,9 @@ def _take_over(steps: TakeOver, root: Shell, kafka: Shell) -> tuple[str, str]:
     """Returns the output of the check, and a paragraph of the summary."""
     root.run(steps.install)
     kafka.preload("quorum.check", "quorum.status", "storage.swap")
-    refusal = kafka.run(
-        f"{steps.check} --metadata-log-dir /home/kafka/quorate", EXIT_CODES[ErrorKind.UNHEALTHY]
-    )
-    assert "could not open /home/kafka/quorate" in refusal
+    hidden = f"{kafka.directory}/quorate"
+    refusal = kafka.run(f"{steps.check} --metadata-log-dir {hidden}", EXIT_CODES[ErrorKind.UNHEALTHY])
+    assert f"could not open {hidden}" in refusal
     kafka.run("rm /etc/quorate/controller.toml")
     check = kafka.run(f"{steps.check} --metadata-log-dir {DIRECTORY}", EXIT_CODES[ErrorKind.NO_ANSWER])
     root.run(steps.install_again)  # an operator may install the unit this late
@@ -76,11 +75,12 @@ def test_the_units_run_as_kafkas_user_after_a_take_over(
     summary(quoted("the take-over's deviations from the manual", *manual.deviations()))
 
     with booted(disks, tmp_path, icount=ICOUNT) as guest:
-        guest.put(ROOT / "tests/artefacts/kafka" / RECORDING, "/root/kafka")
-        guest.put(ROOT, "/root/clone", ["configs/deploy/systemd"])
-        root = Shell(guest, "/root/clone")
+        guest.put(ROOT / "tests/artefacts/kafka" / RECORDING, "/srv/kafka")
+        guest.put(ROOT, "/srv/clone", ["configs/deploy/systemd"])
+        root = Shell(guest, "/srv/clone")
         root.run(KAFKA_HOST)
-        check, paragraph = _take_over(steps, root, Shell(guest, "/home/kafka", "kafka"))
+        home = root.run("echo ~kafka").strip()
+        check, paragraph = _take_over(steps, root, Shell(guest, home, "kafka"))
         summary(paragraph)
         summary(_back_up(steps, root, check))
         summary(_start_without_the_configuration(root))
