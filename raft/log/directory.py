@@ -63,6 +63,7 @@ from quorate.raft.log.layout import (
     META_PROPERTIES,
     QUORUM_STATE,
     RESERVED_ID,
+    STAGED_META,
     TEMPORARY_SUFFIX,
     segment_base,
     snapshot_id_of,
@@ -146,7 +147,7 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
             if stored is not None:  # a concurrent `storage format` was faster
                 return _already_formatted(plan, stored)
             if plan.directory_id is None:  # a bootstrap must not take over an interrupted `storage format`
-                _remove_reserved_id(files, plan.directory)
+                _remove_markers(files, plan.directory, RESERVED_ID)
             _remove_leftovers(files, plan.directory)
             if plan.is_controller:
                 bootstrap = first_snapshot(None, plan.first_records)
@@ -325,7 +326,7 @@ def open_directory(
         try:
             stored_election = _election(files, log_survey, directory, is_controller=is_controller)
             bootstrap = _needed_bootstrap(files, directory, log_survey) if is_controller else ()
-            _remove_reserved_id(files, directory)
+            _remove_markers(files, directory, RESERVED_ID, STAGED_META)
         except BaseException:
             log_survey.close()
             raise
@@ -352,12 +353,16 @@ def open_directory(
     )
 
 
-def _remove_reserved_id(files: Files, directory: Path) -> None:
-    """Ends a bootstrap. From now on the node may vote, so its directory id must not outlive its log."""
+def _remove_markers(files: Files, directory: Path, *markers: str) -> None:
+    """Removes what a bootstrap or an interrupted restore has left, and what must not outlive the node's log.
+
+    From now on the node may vote, so its directory id must not be reserved. And its log must never be taken for the
+    partial output of a command.
+    """
     with failing_storage("Completing the bootstrap", directory):
-        if RESERVED_ID in files.names(directory):
+        for marker in sorted(set(markers).intersection(files.names(directory))):
             files.sync_directory(directory)  # a crash may have left meta.properties unsynced
-            files.remove(directory / RESERVED_ID)
+            files.remove(directory / marker)
             files.sync_directory(directory)
 
 

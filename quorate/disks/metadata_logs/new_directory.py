@@ -98,8 +98,8 @@ def is_unfinished(files: Files, directory: Path) -> bool:
 def _is_unfinished_import(files: Files, directory: Path, imported: ElectionState) -> bool:
     """Tells whether a directory has nothing but the partial output of an interrupted import.
 
-    The marker alone does not prove that of a log, because it outlives a later format. But a node that has run has a
-    quorum-state, and never the import's: no leader is elected in that epoch.
+    A node removes the marker when it opens its directory. Before that, a directory that was formatted later has
+    another quorum-state than the import's.
     """
     names = files.names(directory)
     if STAGED_META not in names or not all(map(_IMPORT_LEFTOVER.fullmatch, occupants(names))):

@@ -9,9 +9,9 @@ from quorate.disks.metadata_logs import kraft_import
 from quorate.disks.metadata_logs.offline_log import LogFiles
 from quorate.metadata.files import RealFiles
 from quorate.metadata.image.writer import digest
-from quorate.raft.log.errors import AlreadyFormatted, StorageRefused
+from quorate.raft.log.errors import AlreadyFormatted, IdentityLost, StorageRefused
 from quorate.raft.log.identity import read_meta
-from quorate.raft.log.layout import META_PROPERTIES, STAGED_META
+from quorate.raft.log.layout import META_PROPERTIES, QUORUM_STATE, STAGED_META
 from tests.disks.directories import Disk
 from tests.disks.metadata_logs.kraft_imports import imported
 from tests.disks.metadata_logs.swap_rig import Host
@@ -59,17 +59,21 @@ def test_a_start_on_an_unfinished_directory_asks_for_the_repetition(source, tmp_
         read_meta(RealFiles(), tmp_path / "new")
 
 
-def test_an_import_keeps_the_log_of_a_node_that_has_run_beside_an_old_marker(source, tmp_path):
+@pytest.mark.parametrize("lost", [[META_PROPERTIES], [META_PROPERTIES, QUORUM_STATE]])
+def test_an_import_keeps_the_log_of_a_node_that_has_run_after_an_interrupted_one(source, tmp_path, lost):
     interrupt(source, tmp_path / "new", 2)
+    assert (tmp_path / "new" / STAGED_META).exists()
     directory = Disk(tmp_path / "new").path
-    (directory / META_PROPERTIES).unlink()
+    for name in lost:
+        (directory / name).unlink()
     names = sorted(os.listdir(directory))
-    assert STAGED_META in names
 
     with pytest.raises(AlreadyFormatted):
         imported(source, directory)
 
     assert sorted(os.listdir(directory)) == names
+    with pytest.raises(IdentityLost, match=f"{META_PROPERTIES} is missing"):
+        read_meta(RealFiles(), directory)
 
 
 def test_an_import_keeps_a_finished_one_that_has_lost_its_identity(source, tmp_path):

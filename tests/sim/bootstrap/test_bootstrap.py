@@ -51,7 +51,7 @@ def a_log_that_was_set_aside_is_no_veto():
 
 
 def the_reserved_id_outlives_the_log():
-    return patch.object(directory, "_remove_reserved_id", lambda files, path: None)
+    return patch.object(directory, "_remove_markers", lambda *_: None)
 
 
 def the_reserved_id_is_not_stored():
