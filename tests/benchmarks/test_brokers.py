@@ -25,7 +25,7 @@ def _arguments(words):
     return parse(["brokers", *words.split()])
 
 
-@pytest.mark.slow
+@pytest.mark.full
 async def test_every_load_completes_on_real_controllers(tmp_path):
     results = await BENCHMARKS["brokers"].run(tmp_path, _arguments(SMALL))
 

@@ -104,6 +104,7 @@ async def test_a_feed_continues_after_its_connection_was_forgotten(tmp_path):
                     pass
 
 
+@pytest.mark.full
 @in_own_namespace
 def test_an_ensemble_grants_locks_after_forgotten_connections_and_with_a_silent_leader(tmp_path):
     firewall = Firewall()

@@ -57,6 +57,7 @@ async def _has_resigned(cluster: Cluster, node) -> bool:
     return await cluster.report_of(node) is None
 
 
+@pytest.mark.full
 def test_an_ensemble_commits_and_elects_with_a_slow_disk_in_the_majority(tmp_path, fsync):
     with zookeeper_servers.ensemble(tmp_path) as members:
         slow = wait_until(lambda: [member for member in members if member.mode() == "leader"])[0]

@@ -52,7 +52,7 @@ def outcome(case: Case, ours: Verdict, kafkas: str | None) -> str:
     return "warned" if ours.warning and is_unknowable else "wrong"
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_verdicts_on_generated_values_differ_from_kafkas_only_as_listed() -> None:
     needs("java")
     needs("mvn")

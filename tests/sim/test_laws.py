@@ -38,7 +38,7 @@ FIRST: Final = {
 NEEDED: Final = [bug for bug in BUGS if bug.only is not None]
 
 
-@pytest.mark.parametrize("bug", NEEDED, ids=lambda bug: bug.name)
+@pytest.mark.parametrize("bug", NEEDED[:: size(3, full=1)], ids=lambda bug: bug.name)
 def test_each_invariant_catches_a_bug_that_the_others_miss(bug: PlantedBug) -> None:
     needed = law(bug.only or "")
 
@@ -50,6 +50,7 @@ def test_each_invariant_catches_a_bug_that_the_others_miss(bug: PlantedBug) -> N
             assert violation(bug, seed) is None, seed
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("text", FIRST)
 def test_each_implied_invariant_is_violated_first_by_its_planted_bug(text: str) -> None:
     name, start, _ = FIRST[text]

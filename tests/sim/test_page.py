@@ -108,7 +108,7 @@ def test_no_text_of_the_run_can_end_the_script() -> None:
     assert "</script><!--<script>" in data_of(text)["texts"]
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_trace_and_page_are_the_same_bytes_in_every_process(tmp_path: pathlib.Path) -> None:
     """Of a whole cluster whose voters change."""
     told: set[tuple[str, bytes]] = set()

@@ -20,11 +20,12 @@ from tests.sim.classes import known_seed
 from tests.sim.hunting import first_caught, violation
 from tests.sim.planted_bugs import PlantedBug
 
+BY_CONSEQUENCES = [bug for bug in BUGS if bug.only is None]
 CONTROLS = list({bug.where: bug for bug in BUGS}.values())
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.only is None], ids=lambda bug: bug.name)
+@pytest.mark.parametrize("bug", BY_CONSEQUENCES[:: size(4, full=1)], ids=lambda bug: bug.name)
 def test_the_planted_bug_is_caught(bug: PlantedBug) -> None:
     caught = first_caught(bug, start=known_seed(bug), by_consequences_only=True)
 

@@ -21,6 +21,7 @@ def test_preferences_cost_at_most_five_points_of_serving_time(fault, seed):
     assert drifted >= control - MAX_COST
 
 
+@pytest.mark.full
 def test_a_backoff_that_the_failure_resets_costs_more(monkeypatch):
     """Restores the resets of release 0.6.0: when no preferred voter fetches, and when one has led for 4 s."""
     apply_rule = handover._apply_rule

@@ -66,7 +66,7 @@ KEPT = [
     for line in (pathlib.Path(__file__).parent / "seeds.txt").read_text().splitlines()
     if not line.startswith("#")
 ]
-SEEDS = range(size(4, full=60))
+SEEDS = range(size(2, full=60))
 """Fixed, so that a change shows here first; `.ci/run` draws fresh ones."""
 
 
@@ -142,7 +142,11 @@ def test_a_simulated_kafka_cluster_loads_no_optional_product():
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "voters", "restarts", "pauses"),
-    [(1, 3, 0.3, 0.0), (2, 5, 0.3, 0.0), (3, 3, 0.0, 0.0), (4, 3, 1.0, 0.0), (5, 5, 0.1, 0.1)],
+    [
+        (1, 3, 0.3, 0.0),
+        (5, 5, 0.1, 0.1),
+        *size([], full=[(2, 5, 0.3, 0.0), (3, 3, 0.0, 0.0), (4, 3, 1.0, 0.0)]),
+    ],
 )
 def test_many_resets_and_restarts_of_followers_never_unseat_a_healthy_leader(
     seed: int, voters: int, restarts: float, pauses: float
@@ -214,7 +218,7 @@ def test_the_seeds_cover_every_kind_of_fault() -> None:
     assert set(EXPECTED_MARKS) <= set(marks)
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_default_seeds_meet_the_edges_of_slices_workers_and_disk_calls() -> None:
     edges = {
         "turn leaves work for the next",

@@ -42,7 +42,7 @@ def test_fresh_histories_at_every_level_differ_only_as_documented(oracle):
     assert sorted(map(int, tally.levels)) == [*LEVELS]
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_histories_reach_every_kind_of_change_of_controller_and_of_deciding_sooner(oracle):
     tally = run_histories(oracle, 0)
 
