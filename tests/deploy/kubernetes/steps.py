@@ -204,8 +204,6 @@ def recover(release: Release) -> None:
     *lost, survivor = release.ids
     release.disconnect()
     _delete_volumes(release, *lost)
-    for node_id in lost:
-        release.run(f"kubectl wait pvc/data-{release.name}-{node_id} --for=create --timeout={WITHIN_S}s")
 
     _stop_and_set_aside(release, *lost)
     in_its_pod = f"kubectl exec {release.name}-recovery-{survivor} --"
@@ -385,9 +383,17 @@ def _services_keep_nodes(release: Release) -> Iterator[None]:
 
 
 def _delete_volumes(release: Release, *node_ids: int) -> None:
+    """Waits for the new claims and pods. kubectl's own wait can mistake a new object for the deleted one."""
     names = [f"{release.name}-{node_id}" for node_id in node_ids]
-    objects = [*(f"pvc/data-{name}" for name in names), *(f"pod/{name}" for name in names)]
-    release.run(f"kubectl delete {' '.join(objects)} --timeout={WITHIN_S}s")
+    objects = " ".join([*(f"pvc/data-{name}" for name in names), *(f"pod/{name}" for name in names)])
+
+    def uids() -> set[str]:
+        lines = release.run(f"kubectl get {objects} --ignore-not-found -o custom-columns=:.metadata.uid")
+        return set(lines.split())
+
+    old = uids()
+    release.run(f"kubectl delete {objects} --wait=false")
+    wait_for(lambda: len(uids() - old) == 2 * len(names), "a claim or a pod was not replaced")
 
 
 STEPS: Final = {
