@@ -354,12 +354,12 @@ def open_directory(
 
 
 def _remove_markers(files: Files, directory: Path, *markers: str) -> None:
-    """Removes what a bootstrap or an interrupted restore has left, and what must not outlive the node's log.
+    """Removes the markers of a bootstrap, and of an interrupted recovery, restore or import.
 
     From now on the node may vote, so its directory id must not be reserved. And its log must never be taken for the
     partial output of a command.
     """
-    with failing_storage("Completing the bootstrap", directory):
+    with failing_storage("Removing an old marker", directory):
         for marker in sorted(set(markers).intersection(files.names(directory))):
             files.sync_directory(directory)  # a crash may have left meta.properties unsynced
             files.remove(directory / marker)
